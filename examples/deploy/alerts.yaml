@@ -162,7 +162,7 @@ groups:
         for: 1m
         annotations:
           summary: "Data that a replica has put aside fill its disk."
-          description: "Move them elsewhere or delete them, but mind that a folder kept-N may have writes that the cluster lacks."
+          description: "Move them elsewhere or delete them, after a look at those that writes_aside names."
       - alert: QuorateEngineNotChanged
         expr: quorate_problem{problem="engine_not_changed"} == 1
         for: 1m
@@ -217,12 +217,30 @@ groups:
         annotations:
           summary: "The regular backups fail or are late, so a loss of the volumes would cost more writes."
           description: "Give their folder room and the permission to write; the log names the cause."
-      - alert: QuorateStartedEmpty
-        expr: quorate_problem{problem="started_empty"} == 1
+      - alert: QuorateFolderFailed
+        expr: quorate_problem{problem="folder_failed"} == 1
         for: 1m
         annotations:
-          summary: "The cluster has started empty, although there are backups."
-          description: "Stop the replicas, set their data aside, and run `quorate restore` with the backup that the log names; or move the backups away if they are of no use."
+          summary: "A replica cannot use its data folder, so it holds no data and has no vote."
+          description: "Repair or replace its volume, or remove the cause that the log names; it then goes on by itself."
+      - alert: QuorateWritesAside
+        expr: quorate_problem{problem="writes_aside"} == 1
+        for: 1m
+        annotations:
+          summary: "Data that a replica has put aside may have acknowledged writes that the cluster lacks."
+          description: "`quorate dump FOLDER` shows them; put back what is needed, and move that folder away."
+      - alert: QuoratePlainText
+        expr: quorate_problem{problem="plain_text"} == 1
+        for: 1m
+        annotations:
+          summary: "Every process that reaches the port of the replicas can join them, and use all keys."
+          description: "Give all of them --peer-auto-tls with a secret as --initial-cluster-token, or certificates; or choose plain text with --replicas-insecure."
+      - alert: QuorateV2Open
+        expr: quorate_problem{problem="v2_open"} == 1
+        for: 1m
+        annotations:
+          summary: "Authentication is enabled, but clients without a user can use the keys of the v2 API."
+          description: "Close it with `curl -u root -X DELETE URL/v2/auth/guests`, or choose that it stays open with PUT."
       - alert: QuorateJobsDead
         expr: quorate_problem{problem="jobs_dead"} == 1
         for: 1m

@@ -220,14 +220,26 @@ test("a page of another origin cannot use the session", async (t) => {
   await sees(page, "This key does not exist");
 });
 
-test("without users, a page of another origin writes only with --cors", async (t) => {
-  for (const [flags, expected] of [[[], "null"], [["--cors=*"], "forged"]]) {
-    const [member] = await cluster(t, ["a"], ["--enable-console", ...flags]);
-    const other = await otherSite(t, await open(t, member));
+test("a page of another origin reads, writes and watches only with --cors", async (t) => {
+  const [withConsole] = await cluster(t);
+  const other = await otherSite(t, await open(t, withConsole));
+  for (const flags of [[], ["--enable-console"], ["--cors=*"]]) {
+    const isAdmitted = flags.includes("--cors=*");
+    const [member] = await cluster(t, ["a"], flags);
+    await member.putAll([["k", "secret"]]);
     const body = JSON.stringify({ key: base64("k"), value: base64("forged") });
-    const post = ([url, body]) => fetch(url, { method: "POST", mode: "no-cors", body });
-    await other.evaluate(post, [`${member.url}/v3/kv/put`, body]);
-    assert.equal(String(await member.get("k")), expected);
+    const done = await other.evaluate(async ([url, body]) => {
+      const read = await fetch(`${url}/v3/kv/range`, { method: "POST", body }).catch(() => null);
+      await fetch(`${url}/v3/kv/put`, { method: "POST", mode: "no-cors", body }).catch(() => null);
+      const socket = new WebSocket(`${url.replace("http", "ws")}/v3/watch`);
+      const watches = await new Promise((resolve) => {
+        socket.onopen = () => resolve(true);
+        socket.onerror = () => resolve(false);
+      });
+      return [read?.ok === true, watches];
+    }, [member.url, body]);
+    assert.deepEqual(done, [isAdmitted, isAdmitted]);
+    assert.equal(String(await member.get("k")), isAdmitted ? "forged" : "secret");
   }
 });
 

@@ -152,7 +152,11 @@ pub(crate) enum Command {
 
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
-    /// Raise the revision by this much, so that watchers of the old cluster start again.
+    /// Go on with the next revision, because no write has followed the data [default: skip all
+    /// revisions that lost writes can have had].
+    #[arg(long)]
+    keep_revisions: bool,
+    /// Skip so many further revisions.
     #[arg(long, value_name = "N", default_value_t = 0)]
     bump_revision: u64,
     /// Let the time since the backup count for times to live and delays [default: they go on from
@@ -163,8 +167,11 @@ pub(crate) struct RestoreArguments {
 
 impl RestoreArguments {
     pub(crate) fn options(&self) -> RestoreOptions {
-        let restore = Restore { bump_revision: self.bump_revision };
-        if self.count_elapsed_time { restore.counting_elapsed_time() } else { restore.into() }
+        let mut options = RestoreOptions::from(Restore { bump_revision: self.bump_revision });
+        if self.count_elapsed_time {
+            options = options.counting_elapsed_time();
+        }
+        if self.keep_revisions { options.keeping_revisions() } else { options }
     }
 }
 
@@ -231,6 +238,9 @@ pub(crate) struct Import {
     /// With --into: put this in front of each key.
     #[arg(long, value_name = "PREFIX", requires = "into")]
     pub(crate) under: Option<OsString>,
+    /// Go on although the source has something that is not imported, such as keys of the v2 API.
+    #[arg(long)]
+    pub(crate) leave_behind: bool,
     /// With --into: go on if keys exist there, and replace those of the same name.
     #[arg(long, requires = "into")]
     pub(crate) overwrite: bool,

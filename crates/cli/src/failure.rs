@@ -14,7 +14,7 @@ use quorate::repair::RepairError;
 use quorate_kv_api::{AuthError, KvError};
 use quorate_mvcc::{RequestError, StoreError};
 use quorate_storage::StorageError;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::terminal::{json_line, without_controls};
 
@@ -24,11 +24,13 @@ pub(crate) struct Failure {
     message: String,
     advice: Option<&'static str>,
     status: u8,
+    /// Further fields of the error in JSON, as an object.
+    details: Option<Box<Value>>,
 }
 
 impl Failure {
     pub(crate) fn new(message: impl Display) -> Self {
-        Self { message: message.to_string(), advice: None, status: 1 }
+        Self { message: message.to_string(), advice: None, status: 1, details: None }
     }
 
     /// Creates the error for an invalid command line.
@@ -52,6 +54,11 @@ impl Failure {
         Self { advice: Some(advice), ..self }
     }
 
+    #[must_use]
+    pub(crate) fn details(self, details: Value) -> Self {
+        Self { details: Some(details.into()), ..self }
+    }
+
     /// Joins the messages of an error and its causes.
     pub(crate) fn of(error: &dyn Error) -> Self {
         let mut message = error.to_string();
@@ -69,12 +76,17 @@ impl Failure {
 
     /// Writes the error to standard error, and returns the exit status.
     pub(crate) fn show(&self, is_json: bool) -> ExitCode {
-        let Self { message, advice, status } = self;
+        let Self { message, advice, status, details } = self;
         // It may quote a key, or a server.
         let shown = message.lines().map(without_controls).collect::<Vec<_>>().join("\n");
         let text = match (is_json, advice) {
             _ if *status == 0 => String::new(),
-            (true, _) => json_line(&json!({ "error": message, "advice": advice }).to_string()),
+            (true, _) => {
+                let mut object = details.as_deref().cloned().unwrap_or_default();
+                object["error"] = json!(message);
+                object["advice"] = json!(advice);
+                json_line(&object.to_string())
+            }
             (false, Some(advice)) => format!("quorate: {shown}\n{advice}\n"),
             (false, None) => format!("quorate: {shown}\n"),
         };

@@ -12,6 +12,7 @@ use std::time::Duration;
 use prost::Message;
 use quorate_discovery::Credentials;
 use quorate_discovery::grpc::{Connection, SetupError, WatchRequest};
+use quorate_discovery::v2_keys::may_have_v2_keys;
 use quorate_kv_api::{RangeRequest, RangeResponse, ResponseHeader};
 use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Uri;
@@ -125,6 +126,13 @@ impl Remote {
         Ok(self.call::<RangeResponse>("KV/Range", read)?.header)
     }
 
+    /// Returns whether the member's v2 API has keys, or may have some.
+    pub(crate) fn may_have_v2_keys(&self) -> Result<bool, Failure> {
+        let url = self.url();
+        may_have_v2_keys(url, &credentials(url, &self.access)?)
+            .map_err(|error| Failure::new(format!("cannot ask {url} for its v2 keys: {error}")))
+    }
+
     /// Writes a snapshot of the member into `file`.
     pub(crate) fn download(&self, mut file: &File) -> Result<(), StopReason> {
         let bar = progress::bar("downloading", 0);
@@ -219,8 +227,8 @@ pub(crate) fn runtime() -> Result<Runtime, Failure> {
     runtime.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))
 }
 
-fn connection(runtime: &Runtime, url: &str, access: &ClusterAccess) -> Result<Connection, Failure> {
-    let invalid = || Failure::usage(format!("{url} is not of the form http://HOST:PORT"));
+fn credentials(url: &str, access: &ClusterAccess) -> Result<Credentials, Failure> {
+    let invalid = || invalid_url(url);
     let uri = url.parse::<Uri>().ok().filter(|uri| uri.port().is_some()).ok_or_else(invalid)?;
     let mut credentials = Credentials::default();
     match (uri.scheme_str(), &access.cacert) {
@@ -235,10 +243,19 @@ fn connection(runtime: &Runtime, url: &str, access: &ClusterAccess) -> Result<Co
     if let (Some(certificate), Some(key)) = (&access.cert, &access.key) {
         credentials = credentials.certificate(certificate, key);
     }
+    Ok(credentials)
+}
+
+fn invalid_url(url: &str) -> Failure {
+    Failure::usage(format!("{url} is not of the form http://HOST:PORT"))
+}
+
+fn connection(runtime: &Runtime, url: &str, access: &ClusterAccess) -> Result<Connection, Failure> {
+    let credentials = credentials(url, access)?;
     let _inside = runtime.enter();
     Connection::new(url, &credentials, CONNECT_TIMEOUT, RESPONSE_SIZE_MAX).map_err(|error| {
         match error {
-            SetupError::InvalidUrl => invalid(),
+            SetupError::InvalidUrl => invalid_url(url),
             SetupError::Read(file, cause) => Failure::io("read", &file, &cause),
             SetupError::Unusable(detail) => Failure::usage(format!("cannot use {detail}")),
         }

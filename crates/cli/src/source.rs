@@ -164,7 +164,7 @@ pub(crate) fn frugal(data: &Path) -> Config {
 }
 
 /// Returns etcd's folder `member`, given that folder or the one around it.
-fn member_folder(path: &Path) -> PathBuf {
+pub(crate) fn member_folder(path: &Path) -> PathBuf {
     if path.join("member").is_dir() { path.join("member") } else { path.to_owned() }
 }
 

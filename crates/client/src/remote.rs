@@ -22,11 +22,12 @@ use quorate_runtime::threads::draw_number;
 use quorate_streams::Dialer;
 use quorate_types::ByteSize;
 
-use self::credentials::ClientCredentials;
+use self::credentials::{ClientCredentials, Proof};
 use self::dial::Dialing;
 use crate::client::Client;
 use crate::client::base::pending::Pending;
 use crate::dispatch::{DispatchOptions, Dispatcher};
+use crate::protocol::Hello;
 
 /// Connects to a cluster whose members serve remote clients. One address is enough, and a DNS name
 /// stands for all its records. The client finds the other members by itself.
@@ -143,7 +144,9 @@ impl Connector {
     /// If the thread cannot be started.
     #[doc(hidden)]
     pub fn start(self, reconnection_spread: Option<Duration>) -> io::Result<Arc<Dispatcher>> {
-        let seed = u128::from(draw_number()) << 64 | u128::from(draw_number());
+        let random = u128::from(draw_number()) << 64 | u128::from(draw_number());
+        let is_replica = matches!(self.credentials.proof, Proof::OfReplica);
+        let seed = if is_replica { Hello::id_of_replica(random) } else { random };
         let mut options = DispatchOptions::new(self.addresses, seed);
         options.zone = self.zone;
         options.writes_size_max = self.memory.map_or(u64::MAX, |it| it.bytes() / 2);

@@ -23,6 +23,8 @@ mod http;
 mod registration;
 mod token;
 mod url;
+#[doc(hidden)]
+pub mod v2_keys;
 
 pub use course::Progress;
 pub use credentials::Credentials;

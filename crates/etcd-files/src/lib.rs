@@ -33,6 +33,7 @@ mod bolt;
 mod error;
 mod reading;
 mod schema;
+mod v2_store;
 mod wal;
 mod writing;
 
@@ -41,6 +42,7 @@ pub use bolt::{START_SIZE, is_database};
 pub use error::FileError;
 pub use reading::EtcdFile;
 pub use schema::{Origin, Summary};
+pub use v2_store::v2_content;
 pub use wal::LogTail;
 pub use wal::request::{Action, LoggedRequest};
 pub use writing::SnapshotWriter;

@@ -67,6 +67,30 @@ impl LogTail {
     }
 }
 
+/// Calls `visit` with the data of each entry after an index, also of one that a later one replaces.
+pub(crate) fn visit_entries(
+    folder: &Path,
+    after: u64,
+    mut visit: impl FnMut(Bytes),
+) -> Result<(), FileError> {
+    let files = list(folder).map_err(|error| unreadable(folder, error))?;
+    let start = files.iter().rposition(|file| file.first_index <= after).unwrap_or(0);
+    let mut sum = None;
+    for (number, file) in files.iter().enumerate().skip(start) {
+        let mut frames = WalReader::open(&file.path, sum, number + 1 == files.len())?;
+        while let Some(record) = frames.next_record()? {
+            if record.kind == KIND_ENTRY
+                && let Ok(Entry { kind: ENTRY_NORMAL, index, data }) = Entry::decode(record.data)
+                && index > after
+            {
+                visit(data);
+            }
+        }
+        sum = frames.sum();
+    }
+    Ok(())
+}
+
 /// A tail that is being read.
 struct TailReader {
     tail: LogTail,
@@ -139,7 +163,7 @@ fn list(folder: &Path) -> io::Result<Vec<WalFile>> {
     Ok(files)
 }
 
-fn unreadable(path: &Path, error: io::Error) -> FileError {
+pub(crate) fn unreadable(path: &Path, error: io::Error) -> FileError {
     FileError::LogRead { path: path.to_owned(), cause: Arc::new(error) }
 }
 

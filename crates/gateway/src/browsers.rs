@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use http::header::{HOST, HeaderName, ORIGIN, UPGRADE};
+use http::header::{HOST, HeaderName, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use quorate::gateway::GatewayHost;
 use quorate_kv_api::Api;
@@ -34,10 +34,6 @@ pub(crate) async fn admit(
         return (StatusCode::MISDIRECTED_REQUEST, WRONG_HOST).into_response();
     }
     let origin = browsers.allowed(request.headers().get(ORIGIN));
-    // Browsers leave it to the server to refuse the WebSockets of other origins.
-    if origin.is_none() && [ORIGIN, UPGRADE].iter().all(|it| request.headers().contains_key(it)) {
-        return (StatusCode::FORBIDDEN, "This origin may not open a WebSocket.\n").into_response();
-    }
     let mut response = match *request.method() {
         Method::OPTIONS => StatusCode::OK.into_response(),
         _ => next.run(request).await,
@@ -52,8 +48,8 @@ pub(crate) async fn admit(
     response
 }
 
-/// Keeps web pages away from etcd's APIs while those have no users. A console brings a browser to
-/// the member, and with it all other pages that are open there.
+/// Keeps the pages of other origins away from etcd's APIs. A browser sends some of their requests
+/// without asking first, and leaves it to the server to refuse their WebSockets.
 pub(crate) async fn refuse_pages(
     State((browsers, host)): State<(BrowserPolicy, GatewayHost)>,
     request: Request,
@@ -66,12 +62,13 @@ pub(crate) async fn refuse_pages(
     let is_allowed = match is_own_origin(request.headers(), request.uri(), ORIGIN) {
         Some(is_own) if !is_monitoring && !path.starts_with("/console") => {
             let origin = request.headers().get(ORIGIN);
-            let is_own_page = is_own && browsers.accepts_host(&request, false);
-            let is_allowed_origin =
-                !browsers.origins.is_empty() && browsers.allowed(origin).is_some();
-            is_own_page
-                || is_allowed_origin
-                || host.users().await.is_ok_and(|it| it.realm(api).is_enabled())
+            let has_users = async || {
+                let users = host.users().await;
+                users.is_ok_and(|it| it.realm(api).is_enabled() || it.is_v2_closed())
+            };
+            browsers.allowed(origin).is_some()
+                || (is_own && browsers.accepts_host(&request, false))
+                || (is_own && browsers.hosts.is_empty() && has_users().await)
         }
         _ => true,
     };
@@ -114,7 +111,7 @@ impl BrowserPolicy {
 
     /// Returns the value of the header `access-control-allow-origin`, if the origin is allowed.
     fn allowed(&self, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
-        if self.origins.is_empty() || self.origins.iter().any(|known| known == "*") {
+        if self.origins.iter().any(|known| known == "*") {
             return Some(HeaderValue::from_static("*"));
         }
         origin.filter(|origin| self.origins.iter().any(|known| known == *origin)).cloned()
@@ -140,9 +137,9 @@ Use HTTPS, which accepts any name, or add the name to the accepted host names.
 ";
 
 const WRONG_ORIGIN: &str = "\
-With a console and without authentication, this server refuses the requests of other web pages.
+This server refuses the requests of web pages of other origins.
 
-Enable authentication, or add the page to the allowed origins (--cors).
+Add the page to the allowed origins (--cors).
 ";
 
 const ALLOWED: [(&str, &str); 2] = [

@@ -98,9 +98,9 @@ impl Builder {
         self
     }
 
-    /// Allows only web pages from these origins to read responses, such as `https://example.org`.
-    /// `*` stands for all. Default: all pages, unless there is a [console](Self::with_console) and
-    /// authentication is disabled. Requests of pages that are not listed here are then refused.
+    /// Admits the web pages of these origins, such as `https://example.org`. `*` stands for all.
+    /// Default: the requests of pages of other origins than the gateway's are refused. Programs
+    /// that send no header `Origin` are not affected.
     pub fn origins<Origin: Into<String>>(
         mut self,
         origins: impl IntoIterator<Item = Origin>,
@@ -173,10 +173,11 @@ impl Builder {
         let offers: Vec<ServiceSet> = self.addresses.iter().map(|(_, offer)| *offer).collect();
         let (close, closing) = ShutdownSignal::new();
         let limits = self.limits;
+        let room = self.host.connection_room();
         let routers = self.routers(closing.clone());
         let offered = offers.into_iter().map(|offer| routers.of(offer));
         let sockets = sockets.into_iter().zip(offered).collect();
-        Gateway::start(sockets, limits, (close, closing))
+        Gateway::start(sockets, limits, room, (close, closing))
     }
 
     /// Returns all services as a router for the application's own server, which handles the
@@ -249,7 +250,7 @@ impl Builder {
         let operations = Operations::new(host.clone(), access.clone(), size_max);
         let txn_limits = TxnLimits { limits: of_member, size_max };
         let grpc = Services::new(&access, operations.clone(), txn_limits, supervision);
-        let page_guard = self.console.is_some().then(|| (browsers.clone(), host.clone()));
+        let page_guard = (browsers.clone(), host.clone());
         let mut http = pages::all(host.clone(), counters.clone(), authenticator.clone());
         if self.has_json {
             let json = Router::new()
@@ -271,6 +272,7 @@ impl Builder {
             console::router(context, settings)
         });
         if self.has_v2 {
+            host.note_v2();
             http = http.merge(v2::router(host.clone(), authenticator.clone(), closing, size_max));
         }
         let http = http.layer(axum::middleware::map_response_with_state(host.clone(), count_http));
@@ -290,8 +292,8 @@ struct Routers {
     http: Router,
     console: Router,
     metrics: Router,
-    /// The state of [`browsers::refuse_pages`], with a console.
-    page_guard: Option<(BrowserPolicy, GatewayHost)>,
+    /// The state of [`browsers::refuse_pages`].
+    page_guard: (BrowserPolicy, GatewayHost),
     ping_interval_min: Duration,
     arrivals: Option<ArrivalQueue>,
 }
@@ -306,12 +308,8 @@ impl Routers {
             ServiceSet::Http => (http, None),
             ServiceSet::Metrics => (self.metrics.clone(), None),
         };
-        let http = match self.page_guard.clone() {
-            Some(it) => {
-                http.layer(axum::middleware::from_fn_with_state(it, browsers::refuse_pages))
-            }
-            None => http,
-        };
+        let guard = self.page_guard.clone();
+        let http = http.layer(axum::middleware::from_fn_with_state(guard, browsers::refuse_pages));
         OfferedServices {
             http,
             grpc,

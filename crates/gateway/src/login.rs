@@ -118,6 +118,28 @@ impl Authenticator {
         }
     }
 
+    /// Identifies the root of the v3 API by its password in a request to the v2 API, while
+    /// authentication is enabled.
+    pub(crate) async fn identify_v3_root(
+        &self,
+        headers: &HeaderMap,
+        connection: &Extensions,
+    ) -> Result<Option<Credentials>, Error> {
+        let login = headers.get(AUTHORIZATION).and_then(|header| basic(header.to_str().ok()?));
+        let Some((user, password)) = login.filter(|(user, _)| user == ROOT) else {
+            return Ok(None);
+        };
+        if !self.host.users().await?.realm(Api::V3).is_enabled() {
+            return Ok(None);
+        }
+        // The root of the v2 API has the same name, and its requests must not count as failures.
+        let of_v2 = self.identify_v2(headers, connection).await?;
+        let attempts = connection.get::<LoginQueue>().cloned();
+        let attempts = if of_v2.user == ROOT { None } else { attempts }.unwrap_or_default();
+        let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await;
+        Ok(verified.ok().map(|verified| Credentials::password(Api::V3, user, verified.revision)))
+    }
+
     /// Verifies a password of the v3 API, and returns a token.
     pub(crate) async fn log_in(
         &self,
@@ -231,7 +253,8 @@ fn has_root(users: &AuthState, api: Api) -> bool {
 fn is_valid(users: &AuthState, credentials: &Credentials) -> bool {
     let realm = users.realm(credentials.api());
     let verified_at = credentials.verified_at.unwrap_or(u64::MAX);
-    !realm.is_enabled() || realm.verified_user(&credentials.user, verified_at).is_some()
+    let needs_user = realm.is_enabled() || (credentials.api() == Api::V2 && users.is_v2_closed());
+    !needs_user || realm.verified_user(&credentials.user, verified_at).is_some()
 }
 
 /// Checks a right of a client, for work that is neither a command nor a read of the store.

@@ -18,7 +18,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate::descriptors::{self, Share};
-use quorate::{Node, Operator, Replica};
+use quorate::gateway::{ConnectionTable, HttpConnection, WatchedStream};
+use quorate::{ByteSize, Node, Operator, Replica};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
@@ -96,6 +97,7 @@ impl Gateway {
     pub(crate) fn start(
         sockets: Vec<(Socket, OfferedServices)>,
         limits: ClientLimits,
+        room: ByteSize,
         (close, closing): (ShutdownGuard, ShutdownSignal),
     ) -> Result<Self, ListenError> {
         let urls = sockets.iter().map(|(socket, _)| socket.url()).collect::<io::Result<_>>();
@@ -113,8 +115,11 @@ impl Gateway {
         let listeners = listeners.map_err(ListenError::Thread)?;
         let share = Share::now();
         let connections_max = connections_max(limits.connections_max, &share);
-        let limit =
-            |count: u32| ConnectionLimit { free: Arc::new(Semaphore::new(count as usize)), count };
+        let limit = |count: u32| ConnectionLimit {
+            free: Arc::new(Semaphore::new(count as usize)),
+            count,
+            table: ConnectionTable::new(room),
+        };
         let server = Server {
             limits,
             closing,
@@ -154,6 +159,7 @@ struct Server {
 struct ConnectionLimit {
     free: Arc<Semaphore>,
     count: u32,
+    table: Arc<ConnectionTable>,
 }
 
 /// A [`Socket`] in the runtime, with the services offered there.
@@ -194,11 +200,13 @@ impl Server {
         credentials: Option<Arc<LoadedTls>>,
         offered: OfferedServices,
     ) {
-        let NewConnection { io, address, permit } = accepted;
+        let NewConnection { io, address, permit, watched } = accepted;
+        let io = WatchedStream::new(io, watched.clone(), None);
         let Self { limits, closing, warnings, .. } = self;
         let is_loopback = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
         let loopback = is_loopback.then_some(LocalMarker);
-        let mut origin = ClientOrigin { tls: None, loopback, permit: Some(permit) };
+        let mut origin =
+            ClientOrigin { tls: None, loopback, permit: Some(permit), watched: Some(watched) };
         let Some(credentials) = credentials else {
             return connection::serve(io, origin, offered, limits, closing).await;
         };
@@ -225,8 +233,10 @@ impl Server {
         let mut quiet_until = Instant::now();
         loop {
             let next = async {
-                let held = limit.free.clone().acquire_owned().await;
-                (held, entrance.listener.accept(&self.share).await)
+                let is_full = limit.free.available_permits() == 0;
+                let held =
+                    limit.table.check_during(limit.free.clone().acquire_owned(), is_full).await;
+                (held, limit.table.check_during(entrance.listener.accept(&self.share), false).await)
             };
             let (held, connected) = tokio::select! {
                 next = next => next,
@@ -239,7 +249,7 @@ impl Server {
                     let credentials = entrance.credentials.clone();
                     let offered = entrance.offered.clone();
                     tokio::spawn(server.serve(
-                        NewConnection { io, address, permit },
+                        NewConnection { io, address, permit, watched: limit.table.add() },
                         credentials,
                         offered,
                     ));
@@ -263,6 +273,7 @@ struct NewConnection {
     /// The address of the client; `None` for a unix socket.
     address: Option<SocketAddr>,
     permit: ConnectionPermit,
+    watched: Arc<HttpConnection>,
 }
 
 /// The byte stream of a connection.

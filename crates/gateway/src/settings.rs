@@ -28,7 +28,9 @@ pub struct ClientLimits {
     ///
     /// The limit is lower if the process cannot open enough files, as determined when the gateway
     /// starts: some file descriptors are reserved for the member's stores. See
-    /// [`quorate::descriptors`], also for how to raise the process's limit.
+    /// [`quorate::descriptors`], also for how to raise the process's limit. A full gateway closes
+    /// connections that were unused for 15 s. So it does with the longest idle ones if they and all
+    /// headers take more than an eighth of the [memory budget](quorate::Config::memory).
     pub connections_max: u32,
     /// The largest number of concurrent calls on one connection, streams included. Default 16,384.
     pub streams_max: u32,

@@ -6,7 +6,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, messag
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
 use crate::expiry::{RenewRequest, TickRequest};
 use crate::extended::ExtendedRequest;
-use crate::generation::GenerationRequest;
+use crate::generation::{GenerationRequest, JumpRequest};
 use crate::group::GroupRequest;
 use crate::jobs::JobRequest;
 use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
@@ -104,6 +104,8 @@ macro_rules! with_commands {
             Renew(RenewRequest) -> TxnResponse: Nested(15), 7, Urgent;
             /// Creates the lease of a session in a full store.
             SessionGrant(SessionGrantRequest) -> LeaseGrantResponse: Nested(16), 8, Urgent;
+            /// Skips the revisions that lost writes may have had.
+            Jump(JumpRequest) -> ResponseHeader: Nested(17), 9, Urgent;
         }
     };
 }
@@ -381,7 +383,7 @@ mod tests {
         let names: Vec<_> = urgent.iter().map(Command::name).collect();
         let expected = "LeaseGrant LeaseRevoke Alarm LeaseCheckpoint LeaseKeepAlive LeaseExpire \
                         MembersFound MembersChange MemberPublish Version Auth Withdraw Generation \
-                        Job LeaseGrant";
+                        Job LeaseGrant Jump";
         assert_eq!(names.join(" "), expected);
         assert!(!Command::is_urgent(b"") && !Command::is_urgent(b"\xff"));
     }

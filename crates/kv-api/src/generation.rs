@@ -58,6 +58,16 @@ pub struct GenerationRequest {
     pub to: Generation,
 }
 
+/// Lets the revision jump, if the cluster has not done so since its loss.
+///
+/// The fixed gap of a restore is the same each time that one backup is restored. This one is not.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct JumpRequest {
+    /// The leader's time of day, in microseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub time_us: u64,
+}
+
 /// The state of a member after one entry of its log.
 #[derive(Clone, Debug)]
 pub struct LogPoint {
@@ -70,6 +80,8 @@ pub struct LogPoint {
 }
 
 impl CommandRequest for GenerationRequest {}
+
+impl CommandRequest for JumpRequest {}
 
 impl Generation {
     /// Returns whether it takes writes.

@@ -56,6 +56,7 @@ impl Command {
             | Self::MembersChange(_)
             | Self::MemberPublish(_)
             | Self::Generation(_)
+            | Self::Jump(_)
             | Self::Version(_)
             | Self::V2(_)
             | Self::Auth(_)

@@ -43,7 +43,7 @@ impl ClientFlags {
             addresses,
             tls,
             hosts: unless_all(given, "host-whitelist"),
-            origins: if given.has("cors") { given.list("cors") } else { Vec::new() },
+            origins: given.list("cors"),
             limits: limits(given)?,
             has_v2: given.parse("enable-v2")?,
             has_json: given.parse("enable-grpc-gateway")?,

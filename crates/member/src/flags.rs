@@ -220,6 +220,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag("replicas-leader-zone", "", "Zone in which the leader should be."),
             flag("replicas-replace-after", "30s", "Time after which an absent voter is replaced."),
             flag("replicas-forget-after", "10m", "Time after which an absent learner is removed."),
+            flag("replicas-insecure", "false", "Whether plain text without a secret is meant."),
             flag("replicas-may-create", "true", "Whether empty replicas may create a cluster."),
             flag("replicas-without-volumes", "false", "Whether a data folder ends with its pod."),
             flag("replicas-grace-period", "30s", "Time from the stop signal until the kill."),
@@ -321,9 +322,8 @@ pub(crate) const SECTIONS: &[Section] = &[
             without("tls-max-version", "", TLS_VERSION),
             flag(
                 "cors",
-                "*",
-                "Origins of web pages that may read responses, such as https://example.org. With \
-                 a console and no users, none unless this is given.",
+                "",
+                "Origins of web pages that may send requests, such as https://example.org, or *.",
             ),
             flag(
                 "host-whitelist",

@@ -1,5 +1,6 @@
 //! Runs the member as one of identical replicas.
 
+use std::net::IpAddr;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::given::{BadValue, FlagValues};
 use crate::run::StopEvent;
 
 /// Reads the flags of replicas; `None` without `--replicas`.
-pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
+pub(crate) fn read(given: &FlagValues, is_plain: bool) -> Result<Option<Replicas>, BadValue> {
     let archive = read_archive(given)?;
     let Some(source) = given.some_text("replicas") else {
         let useless = OF_REPLICAS.into_iter().find(|flag| given.has(flag));
@@ -60,8 +61,26 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
     if given.parse("replicas-without-volumes")? {
         replicas = replicas.without_volumes();
     }
+    let is_chosen: bool = given.parse("replicas-insecure")?;
+    if is_plain && !is_chosen && !stays_on_loopback(given, source) {
+        replicas = replicas.with_unchosen_plain_text();
+    }
     let zone = given.some_text("replicas-leader-zone");
     Ok(Some(zone.into_iter().fold(replicas, Replicas::leader_zone)))
+}
+
+/// Returns whether only processes of this machine can reach the replica.
+fn stays_on_loopback(given: &FlagValues, source: &str) -> bool {
+    let Some(listed) = source.strip_prefix("list=") else { return false };
+    let flags = ["listen-peer-urls", "initial-advertise-peer-urls"];
+    let of_flags = flags.into_iter().filter(|flag| given.has(flag)).flat_map(|it| given.list(it));
+    listed.split(',').map(str::to_owned).chain(of_flags).all(|url| is_loopback(url.trim()))
+}
+
+fn is_loopback(url: &str) -> bool {
+    let address = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 fn read_archive(given: &FlagValues) -> Result<Option<Archive>, BadValue> {
@@ -137,7 +156,8 @@ fn serve(
     Ok(true)
 }
 
-const OF_REPLICAS: [&str; 12] = [
+const OF_REPLICAS: [&str; 13] = [
+    "replicas-insecure",
     "replicas-without-archive",
     "replicas-without-volumes",
     "replicas-grace-period",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate::discovery::Discovery;
 use quorate::settings::{AutoCompaction, Limits};
-use quorate::{ByteSize, Config, Node, OpenError, Replicas};
+use quorate::{ByteSize, Config, Node, OpenError, RemoteClients, Replicas, Security};
 use tracing::warn;
 
 use crate::beginning::{EntryMethod, FlagAddresses, StartMode};
@@ -43,13 +43,21 @@ impl Settings {
         let config = Config::new(&folder).named(name);
         let config = with_limits(given, with_times(given, config)?)?;
         let is_new = !folder.join("IDENTITY").exists();
+        if is_new && given.some_text("data-dir").is_none() {
+            refuse_data_of_etcd(format!("{name}.etcd").as_ref())?;
+        }
         let client_urls = advertised_to_clients(given)?;
         let security = security::between_members(given, is_new)?;
+        let is_plain = security == Security::Insecure;
         let listen = urls(given, "listen-peer-urls")?;
         let listen: Vec<String> = listen.iter().flat_map(|url| listened_at(url, &listen)).collect();
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
         let config = config.client_urls(client_urls.clone()).over_tcp(security);
-        let replicas = replicas::read(given)?;
+        let replicas = replicas::read(given, is_plain)?;
+        let config = match replicas {
+            Some(_) if is_plain => config.remote_clients(RemoteClients::insecure_until_users()),
+            _ => config,
+        };
         let config = match replicas {
             Some(_) if !given.has("listen-peer-urls") => config,
             _ => config.listen(listen.join(",")),
@@ -145,8 +153,8 @@ fn checked(config: Config) -> Result<Config, BadValue> {
 fn with_times(given: &FlagValues, mut config: Config) -> Result<Config, BadValue> {
     let compacts = crate::given::switch(given.text("compact-when-full"));
     let compacts = compacts.ok_or_else(|| given.wrong("compact-when-full", "not true or false"))?;
-    // Replicas have a default of their own.
-    if given.has("compact-when-full") {
+    // Only replicas differ from etcd by default.
+    if given.has("compact-when-full") || given.some_text("replicas").is_none() {
         config = config.compact_when_full(compacts);
     }
     let size = ByteSize::new(given.parse("keep-history-bytes")?);
@@ -253,7 +261,8 @@ fn refuse_data_of_etcd(folder: &Path) -> Result<(), BadValue> {
     if folder.join("member/snap/db").exists() {
         let folder = folder.display();
         return Err(BadValue(format!(
-            "{folder} contains the data of an etcd server, which cannot be used"
+            "{folder} contains the data of an etcd server, which cannot be used as they are: run \
+             `quorate import {folder} NEW`, and start with --data-dir NEW"
         )));
     }
     Ok(())

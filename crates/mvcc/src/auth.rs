@@ -7,13 +7,14 @@ mod by_name;
 mod change;
 pub(crate) mod decide;
 mod key_set;
+pub(crate) mod leases;
 pub(crate) mod needs;
 pub(crate) mod rows;
 pub(crate) mod stored;
 
 use std::sync::Arc;
 
-use quorate_kv_api::{Access, Api, Permission, ROOT, Secret};
+use quorate_kv_api::{Access, Api, GUEST, Permission, ROOT, Secret};
 
 use self::by_name::ByName;
 use self::key_set::KeySet;
@@ -45,6 +46,19 @@ struct RealmHead {
     /// The size of the names and records of all users and roles.
     #[prost(uint64, tag = "4")]
     size: u64,
+    /// Only in the realm of the v3 API.
+    #[prost(enumeration = "V2Guests", tag = "5")]
+    v2_guests: i32,
+}
+
+/// Whether the v2 API serves clients without a user while the v3 API requires one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
+#[repr(i32)]
+enum V2Guests {
+    /// It does, because authentication was enabled before cluster version 9 or in etcd.
+    Unstated = 0,
+    Refused = 1,
+    Admitted = 2,
 }
 
 /// A user.
@@ -88,6 +102,22 @@ impl AuthState {
     /// Returns the users and roles of an API.
     pub fn realm(&self, api: Api) -> &Realm {
         &self.realms[api as usize]
+    }
+
+    /// Returns whether the v2 API refuses all guests, whatever its own switch says.
+    pub fn is_v2_closed(&self) -> bool {
+        let head = self.realm(Api::V3).head;
+        head.is_enabled && head.v2_guests() == V2Guests::Refused
+    }
+
+    /// Returns whether guests have a right in the v2 API although the v3 API requires a user, and
+    /// root has not chosen that. Not for applications.
+    pub fn is_v2_left_open(&self) -> bool {
+        let head = self.realm(Api::V3).head;
+        let v2 = self.realm(Api::V2);
+        let has_guests =
+            !v2.is_enabled() || v2.permissions(GUEST).is_some_and(|all| !all.is_empty());
+        head.is_enabled && head.v2_guests() == V2Guests::Unstated && has_guests
     }
 }
 

@@ -6,6 +6,7 @@
 //! renewal that precedes it in the log wins.
 
 mod lessor;
+pub(crate) mod owner;
 pub(crate) mod record;
 mod set;
 mod timing;

@@ -4,6 +4,7 @@
 pub(crate) mod alarm;
 pub(crate) mod comparison;
 pub(crate) mod id_series;
+pub(crate) mod jumps;
 pub(crate) mod membership;
 pub(crate) mod receipts;
 pub(crate) mod sessions;

@@ -325,3 +325,9 @@ seed! { in check_permanent: mutant!(M520, self.timer(key, &current)?.is_some(), 
 
 // history/differences.rs
 seed! { in has_other_expiry: Ok(mutant!(M521, one != other, one.is_some() != other.is_some())) }
+
+// members/jumps.rs
+seed! { in jump: mutant!(M529, distance.min(room / 2), 0) }
+
+// auth/decide.rs
+seed! { in check_lease: mutant!(M530, !is_owner, false) }

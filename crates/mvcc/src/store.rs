@@ -353,9 +353,12 @@ impl Store {
     ) {
         self.publish_incarnation();
         self.shared.publish(&head);
+        // The revisions of a jump have no events.
         match moments {
-            Some(moments) => self.shared.announcer().publish(&head, parted, moments),
-            None => self.shared.announcer().publish_unwatched(&head),
+            Some(moments) if head.gaps == self.head.gaps => {
+                self.shared.announcer().publish(&head, parted, moments);
+            }
+            _ => self.shared.announcer().publish_unwatched(&head),
         }
         if let Some(changes) = v2 {
             self.shared.v2().publish(changes, self.v2.timers.count());

@@ -102,7 +102,8 @@ pub struct Config {
     pub(crate) kept_history: Option<KeptHistory>,
     /// Whether `kept_history` is the default of replicas, which gives way to the memory budget.
     pub(crate) is_history_default: bool,
-    pub(crate) compact_when_full: Option<bool>,
+    pub(crate) compact_when_full: bool,
+    pub(crate) replica_user: Option<String>,
     pub(crate) replace_dead_members: Option<Duration>,
     /// The silence of a voter is a problem after this time.
     pub(crate) voter_missing_after: Duration,
@@ -208,7 +209,8 @@ impl Config {
             auto_compaction: AutoCompaction::Off,
             kept_history: None,
             is_history_default: false,
-            compact_when_full: None,
+            compact_when_full: true,
+            replica_user: None,
             replace_dead_members: None,
             voter_missing_after: Duration::from_secs(30),
             space_quota: None,

@@ -202,6 +202,10 @@ pub mod auth {
 #[doc(hidden)]
 pub mod gateway {
     pub use crate::member::gateway_calls::{MemberFigures, UsedResources};
+    #[cfg(feature = "axum")]
+    pub use crate::member::router::connection::{HttpConnection, RunningRequest, WatchedStream};
+    #[cfg(feature = "axum")]
+    pub use crate::member::router::table::ConnectionTable;
     pub use crate::replica::gateway_host::GatewayHost;
     pub use crate::replica::gateway_host::remote_read::RemoteReadTurn;
     pub use crate::replica::gateway_host::serving_member::ServingMember;

@@ -95,6 +95,8 @@ pub(crate) struct Member {
     pub(crate) archive: Option<archived::ArchiveLink>,
     pub(crate) repairs: RepairLog,
     pub(crate) inquiries: InquiryState,
+    /// The user as which its replica acts while it holds no data.
+    pub(crate) replica_user: Option<String>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
@@ -127,6 +129,14 @@ impl Member {
     /// Returns the error for callers of a member that has stopped.
     pub(crate) fn stopped(&self) -> Error {
         Error::Stopped(self.driver.stop_cause().unwrap_or(StopCause::Closed))
+    }
+
+    /// Returns the error for a request that consensus has dropped. It sets its cause first, unless
+    /// the request was in the hands of a thread that is still unwinding.
+    pub(crate) fn abandoned(&self) -> Error {
+        let panic =
+            || StopCause::Panic { thread: "quorate-raft", message: "see the log".to_owned() };
+        Error::Stopped(self.driver.stop_cause().unwrap_or_else(panic))
     }
 
     /// Reads the state and completes the header of the response.

@@ -114,6 +114,7 @@ impl Replica {
     ///   A replica without a volume first hands its data over.
     /// - [`StopCause::NotHandedOver`] if a replica without a volume, or with an archive, has had to
     ///   stop while its data were needed.
+    /// - [`StopCause::Folder`] if its folder has failed, and still does.
     /// - Those of [`Node::close`](crate::Node::close).
     pub fn on_stop(&self) -> Pending<()> {
         let mut state = self.shared().state.lock();

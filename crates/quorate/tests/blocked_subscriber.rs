@@ -21,7 +21,8 @@ fn members_elect_write_end_leases_and_close_while_their_subscriber_blocks() {
     let nodes = names.map(|name| {
         let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
         let config = config.cluster(Cluster::of_names("blocked", names));
-        Node::open(config.request_timeout(Duration::from_secs(60))).expect("it opens")
+        Node::open(config.compact_when_full(false).request_timeout(Duration::from_secs(60)))
+            .expect("it opens")
     });
     for node in &nodes {
         node.put("k", "v").wait().expect("a quorum responds");

@@ -64,12 +64,12 @@ pub trait ReplicaHost {
     /// Closes the open member.
     fn close(&mut self);
 
-    /// Leaves the folder without data. Those that are `kept` must never be deleted.
+    /// Leaves the folder without data.
     ///
     /// # Errors
     ///
     /// That of the disk.
-    fn put_aside(&mut self, is_kept: bool) -> Result<(), String>;
+    fn put_aside(&mut self, kind: AsideKind) -> Result<(), String>;
 
     /// Records the note durably.
     ///
@@ -81,12 +81,12 @@ pub trait ReplicaHost {
     /// Returns once that the operator has asked to continue from this replica.
     fn take_order(&mut self) -> bool;
 
-    /// Makes the data of the closed member a cluster of their own.
-    ///
-    /// # Errors
-    ///
-    /// Why the data are of no use for that.
-    fn force_new_cluster(&mut self, how: Continuation) -> Result<(), String>;
+    /// Begins to make the data of the closed member a cluster of their own, or an empty folder an
+    /// empty one.
+    fn begin_conversion(&mut self, how: Continuation, is_empty: bool);
+
+    /// Returns once how that has ended. An error says why the data are of no use for it.
+    fn take_conversion_result(&mut self) -> Option<Result<(), String>>;
 
     /// Begins a task, and abandons the one that runs. A backup needs the open member. The listing
     /// after it also reads the last head of `generation`.
@@ -132,6 +132,17 @@ pub trait ReplicaHost {
     fn draw(&mut self) -> u64;
 }
 
+/// What data are worth that leave the folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AsideKind {
+    /// Later ones may replace them.
+    Replaceable,
+    /// They must never be deleted.
+    Kept,
+    /// They are kept, and may have acknowledged writes that the cluster lacks.
+    Unique,
+}
+
 /// The present addresses of members by name, where the state has others.
 pub type MovedMembers = BTreeMap<String, String>;
 
@@ -169,15 +180,6 @@ pub enum NewMember {
         /// The response to its join request.
         admission: JoinResponse,
     },
-    /// It is the only member of a new cluster, whose id follows from the random token.
-    Alone {
-        /// The name of the member.
-        name: String,
-        /// Where its peers reach it.
-        address: String,
-        /// Tells the cluster from earlier ones with the same name.
-        token: u64,
-    },
 }
 
 /// The state of a running member.
@@ -199,6 +201,8 @@ pub struct MemberView {
     pub revision: i64,
     /// No later entry that it has applied is a write.
     pub last_write: u64,
+    /// The last entry that has marked the time of earlier writes.
+    pub last_mark: u64,
     /// The bytes of all its writes since it was opened.
     pub written_size: u64,
     /// The number of voters that was set at run time.

@@ -47,9 +47,9 @@ pub mod internal {
     pub use crate::archive::start::Continuation;
     pub use crate::deadlines::StopDeadlines;
     pub use crate::host::{
-        ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, ConsensusView, Damage, DataFault,
-        HealthView, MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost,
-        StoredMember,
+        ArchiveFault, ArchiveOutcome, ArchiveTask, AsideKind, BackupKind, ConsensusView, Damage,
+        DataFault, HealthView, MemberView, MovedMembers, NewMember, RecordedMember, RemotePath,
+        ReplicaHost, StoredMember,
     };
     pub use crate::mailbox::{Arrivals, AskFailure, Mailbox, Publication};
     pub use crate::note::{NotedAddress, ReplicaNote};

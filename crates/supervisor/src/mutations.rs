@@ -81,7 +81,7 @@ seed! { in possible_pact: mutant!(M410, missing.extend(self.objection_to_pact(&p
 seed! { in give_up_rejected: mutant!(M414, is_safe && has_leader, true) }
 
 // supervisor/folder_state.rs
-seed! { in put_aside: mutant!(M417, disposal == Disposal::Keep, false) }
+seed! { in put_aside: mutant!(M417, disposal.kind(), AsideKind::Replaceable) }
 
 // supervisor/leading.rs
 seed! { in is_change_stalled: mutant!(M415, !view.counts_recorded_voters(), false) }

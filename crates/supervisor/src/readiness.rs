@@ -96,6 +96,20 @@ pub enum WaitCause {
         /// The cause and its remedy, for people.
         cause: String,
     },
+    /// No replica knows a cluster, but there are backups of one, or their folder cannot be read.
+    #[non_exhaustive]
+    Backups {
+        /// What was found, for people.
+        found: String,
+        /// The file whose creation starts an empty cluster all the same; `None` in memory.
+        order: Option<PathBuf>,
+    },
+    /// No replica knows a cluster, and the settings do not suit a new one.
+    #[non_exhaustive]
+    Settings {
+        /// The cause and its remedy, for people.
+        cause: String,
+    },
     /// It reaches no replica with data, and the archive may lack the last writes.
     #[non_exhaustive]
     NoFinalBackup {
@@ -110,6 +124,18 @@ impl Readiness {
     /// Returns whether the replica serves requests.
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Ready(_))
+    }
+}
+
+/// Constructors for the process of a replica. Applications must not use them.
+#[doc(hidden)]
+impl WaitCause {
+    pub fn of_backups(found: String, order: Option<PathBuf>) -> Self {
+        Self::Backups { found, order }
+    }
+
+    pub fn of_settings(cause: String) -> Self {
+        Self::Settings { cause }
     }
 }
 
@@ -140,7 +166,12 @@ impl fmt::Display for WaitCause {
             Self::Source { cause }
             | Self::Unreachable { cause }
             | Self::Archive { cause }
+            | Self::Settings { cause }
             | Self::OldVersion { cause } => f.write_str(cause),
+            Self::Backups { found, order } => {
+                write!(f, "no replica has data, but {found}; mount their volumes, or ")?;
+                write_new_start(f, order)
+            }
             Self::NoFinalBackup { loss, order } => {
                 f.write_str("no replica has data, and the archive may lack the last writes; ")?;
                 write!(f, "only if the former replicas are gone for good, give up {loss}")?;

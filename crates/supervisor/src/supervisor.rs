@@ -52,6 +52,7 @@ use quorate_types::{ClusterId, Instant};
 
 use self::ability::HeardArchive;
 use self::asking::AskTimers;
+use self::continuing::ContinuationStage;
 use self::folder_state::{FolderFault, FolderState};
 use self::forks::Lineages;
 use self::serving::Stage;
@@ -62,7 +63,7 @@ use crate::host::{MovedMembers, ReplicaHost, StoredMember};
 use crate::listing::Listing;
 use crate::mailbox::Publication;
 use crate::note::{NotedAddress, ReplicaNote};
-use crate::readiness::Readiness;
+use crate::readiness::{Readiness, WaitCause};
 use crate::report::{DataState, KnownMember, Report};
 use crate::roles::Wish;
 use crate::timing::FRESH;
@@ -159,10 +160,10 @@ pub struct Supervisor {
     lineages: Lineages,
     archive: ArchiveState,
     heard_archive: HeardArchive,
-    /// Whether the replica has taken part in the creation of an empty cluster.
-    has_created: bool,
-    /// How far it is with reporting that it has made its data a new cluster.
-    announcement: continuing::Announcement,
+    /// Why the replica must not create a cluster, by what only its process knows.
+    creation_objection: Option<WaitCause>,
+    /// How far it is with making its data a new cluster.
+    continuation: ContinuationStage,
 
     /// When the replica started.
     launched: Instant,
@@ -235,8 +236,8 @@ impl Supervisor {
             lineages: Lineages::default(),
             archive: ArchiveState::new(now),
             heard_archive: HeardArchive::default(),
-            has_created: false,
-            announcement: continuing::Announcement::None,
+            creation_objection: None,
+            continuation: ContinuationStage::None,
             launched: now,
             awake_since: now,
             last_step: now,
@@ -331,9 +332,14 @@ impl Supervisor {
         &self.note
     }
 
-    /// Returns whether the replica has taken part in the creation of an empty cluster.
-    pub fn has_created(&self) -> bool {
-        self.has_created
+    /// Takes why the replica must not create a cluster without an order; `None` if it may.
+    pub fn set_creation_objection(&mut self, cause: Option<WaitCause>) {
+        self.creation_objection = cause;
+    }
+
+    /// Returns why the folder is of no use at present.
+    pub fn folder_fault(&self) -> Option<&str> {
+        self.fault.as_ref().map(|fault| fault.cause.as_str())
     }
 
     /// Notices a suspension of the process, during which the others may have done anything.

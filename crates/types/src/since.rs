@@ -106,3 +106,11 @@ pub const DOWNTIME: u32 = 9;
 /// The deletion of a user deletes the results of its idempotency keys, so that a new user of that
 /// name cannot read them.
 pub const DELETED_RESULTS: u32 = 9;
+/// After a loss, the first leader lets the revision jump by its time of day.
+pub const TIMED_JUMPS: u32 = 9;
+/// A lease records its owner. Other restricted callers reach it only through its keys.
+pub const LEASE_OWNERS: u32 = 9;
+/// Enabling authentication closes the v2 API to guests, and only a root manages its users then.
+pub const CLOSED_V2: u32 = 9;
+/// Replicas without credentials mark their connections, so a member can refuse all others.
+pub const MARKED_REPLICAS: u32 = 9;

@@ -23,15 +23,22 @@ use crate::generate::Draw;
 pub fn compare(peer: &Binary, operations: u64, seed: u64) -> Result<BTreeSet<String>, String> {
     let has_v2 = peer.version < Version(3, 5, 0);
     let flags = ["--bcrypt-cost=4", "--enable-v2"];
-    let etcd = Etcd::start_with(peer, &flags[..1 + usize::from(has_v2)])?;
-    let served = TestServer::open_as(Config::in_memory(&MemoryData::new()))?;
+    let start = || {
+        let etcd = Etcd::start_with(peer, &flags[..1 + usize::from(has_v2)])?;
+        Ok::<_, String>((etcd, TestServer::open_as(Config::in_memory(&MemoryData::new()))?))
+    };
+    let (etcd, served) = start()?;
     let mut both = Both { urls: [etcd.url(), served.url()], refusals: BTreeSet::new() };
     let mut draw = Draw::new(seed);
     v3::compare(&mut both, &mut draw, operations, peer.version)?;
-    if has_v2 {
-        // etcd verifies a password for each of these, at its full cost.
-        v2::compare(&mut both, &mut draw, operations / 16)?;
+    if !has_v2 {
+        return Ok(both.refusals);
     }
+    // Unlike etcd, the gateway closes its v2 API while the v3 API requires users.
+    let (etcd, served) = start()?;
+    let mut both = Both { urls: [etcd.url(), served.url()], refusals: both.refusals };
+    // etcd verifies a password for each of these, at its full cost.
+    v2::compare(&mut both, &mut draw, operations / 16)?;
     Ok(both.refusals)
 }
 

@@ -58,10 +58,10 @@ mod users;
 use std::path::{Path, PathBuf};
 use std::{assert_matches, fs};
 
-use quorate::settings::Engine;
-use quorate::{Config, Error, Node, STATE_FORMAT, backup};
 #[cfg(feature = "rocksdb")]
-use quorate::{Range, error::KvError};
+use quorate::error::KvError;
+use quorate::settings::Engine;
+use quorate::{Config, Error, Node, Range, STATE_FORMAT, backup};
 use tempfile::TempDir;
 
 use super::group::quicken;
@@ -113,11 +113,21 @@ fn check(format: u32, ending: &str, configure: fn(&Path) -> Vec<Config>) {
 
 fn check_backup(format: u32, engine: Engine) {
     let name = format!("format-{format}.backup");
-    let folder = TempDir::new().expect("a temporary folder");
-    let config = one_member(folder.path()).remove(0).engine(engine);
-    let file = fs::File::open(golden(&name)).expect("it is kept");
-    backup::restore(file, &config, &backup::Restore::default()).expect("it is restored");
-    compare(&name, format, || one_member(folder.path()));
+    let restore = |options: backup::RestoreOptions| {
+        let folder = TempDir::new().expect("a temporary folder");
+        let config = one_member(folder.path()).remove(0).engine(engine);
+        let file = fs::File::open(golden(&name)).expect("it is kept");
+        (backup::restore(file, &config, &options).expect("it is restored").revision, folder)
+    };
+    let (revision, moved) = restore(backup::Restore::default().keeping_revisions());
+    compare(&name, format, || one_member(moved.path()));
+
+    let (_, after_loss) = restore(backup::RestoreOptions::default());
+    let [moved, after_loss] = [moved, after_loss].map(|folder| {
+        let node = Node::open(one_member(folder.path()).remove(0)).expect("opens");
+        node.range(Range::all().revision(revision)).wait().expect("the history stays")
+    });
+    assert!(moved.kvs == after_loss.kvs && after_loss.header.revision > 1 << 32, "{name}");
 }
 
 #[test]

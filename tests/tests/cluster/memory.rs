@@ -162,7 +162,7 @@ fn a_stated_history_gives_way_and_says_so_unless_that_is_switched_off() {
 }
 
 #[test]
-fn the_alarm_of_a_replica_ends_with_a_little_room_and_that_of_a_node_stays() {
+fn an_alarm_ends_with_a_little_room_unless_a_node_leaves_it_to_an_operator() {
     let fill_and_free_a_tenth = |db: &Client| {
         let write = |key: usize| db.put(format!("k/{}/{key}", key % 10), vec![0; 50_000]).wait();
         assert!((0..1_000).any(|key| write(key).is_err()));
@@ -176,6 +176,11 @@ fn the_alarm_of_a_replica_ends_with_a_little_room_and_that_of_a_node_stays() {
 
     let folder = TempDir::new().unwrap();
     let node = Node::open(config(&folder).memory(BUDGET)).unwrap();
+    fill_and_free_a_tenth(&node);
+    wait_for("room", || node.put("k", vec![0; 50_000]).wait().ok());
+
+    let folder = TempDir::new().unwrap();
+    let node = Node::open(config(&folder).memory(BUDGET).compact_when_full(false)).unwrap();
     node.compact(fill_and_free_a_tenth(&node)).wait().unwrap();
     wait_for("room", || (node.metrics().store?.size < ByteSize::mib(15)).then_some(()));
     node.after(Duration::from_secs(1)).wait().unwrap();

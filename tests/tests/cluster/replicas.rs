@@ -14,7 +14,7 @@ use std::time::Duration;
 use std::{assert_matches, fs, thread};
 
 use quorate::auth::Access;
-use quorate::error::RemoteError;
+use quorate::error::{RemoteError, StopCause};
 use quorate::hub::Hub;
 use quorate::monitoring::Problem;
 use quorate::recipes::{Mutex, Session};
@@ -122,7 +122,11 @@ fn data_that_were_put_aside_are_a_problem_while_they_fill_the_disk() {
 fn a_lost_quorum_waits_for_the_order_to_continue() {
     let mut fleet = Fleet::running(3);
     fleet.client(2).put("k", "v").wait().unwrap();
-    (0..3).for_each(|pod| fleet.kill(pod));
+    fleet.kill(2);
+    let token =
+        |db: quorate::Client| db.put("token", "").wait().map(|put| put.header.revision).ok();
+    let lost = eventually(|| token(fleet.client(0)), Option::is_some);
+    (0..2).for_each(|pod| fleet.kill(pod));
     for pod in 0..2 {
         fs::remove_dir_all(fleet.path(pod)).unwrap();
         fleet.start(pod);
@@ -145,9 +149,12 @@ fn a_lost_quorum_waits_for_the_order_to_continue() {
     let stopped = fleet.replica(2).on_stop().wait();
     assert_matches!(stopped, Err(Error::Remote(RemoteError::HistoryLost)));
     assert!(matches!(seen.get("k").wait(), Err(Error::Remote(RemoteError::HistoryLost))));
+    let problems = fleet.replica(2).problems();
+    assert_matches!(problems[..], [Problem::Stopped(StopCause::Client { .. }), ..]);
     fleet.kill(2);
     fleet.start(2);
     fleet.await_roles([3, 0, 0]);
+    assert!(token(fleet.client(0)) > lost);
     assert!(fleet.client(0).get("k").wait().unwrap().is_some());
 }
 

@@ -1,5 +1,8 @@
 //! Tests of the HTTP server of `serve`.
 
+#[path = "../../common/headers.rs"]
+mod headers;
+
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
@@ -17,7 +20,8 @@ use super::group::wait_for;
 
 fn serve(port: u16, app: Router) -> Runtime {
     let runtime = Runtime::new().expect("threads can be started");
-    let node = Node::open(Config::in_memory(&MemoryData::new())).expect("it opens");
+    let config = Config::in_memory(&MemoryData::new()).memory(headers::BUDGET);
+    let node = Node::open(config).expect("it opens");
     let listener = runtime.block_on(tokio::net::TcpListener::bind(("127.0.0.1", port)));
     runtime.spawn(node.serve(listener.expect("the port is free"), app, std::future::pending()));
     runtime
@@ -48,6 +52,13 @@ fn a_handler_inside_a_layer_around_its_router_gets_the_address_of_its_caller() {
     let stream = connect(port);
     let response = request(&stream);
     assert!(response.ends_with(&stream.local_addr().unwrap().to_string()), "{response}");
+}
+
+#[test]
+fn headers_are_bounded_one_by_one_and_in_sum() {
+    let port = crate::ports::free_port();
+    let _runtime = serve(port, Router::new().route("/", get(async || "served")));
+    headers::check_bounds(&format!("127.0.0.1:{port}"), "/");
 }
 
 /// The server is this test in another process, which has few descriptors.

@@ -146,8 +146,12 @@ fn time_with_zone(text: &str) -> Option<SystemTime> {
     if zone == "Z" {
         return Some(local);
     }
-    let digits = Some(zone[1..].replace(':', "")).filter(|digits| digits.len() == 4)?;
-    let number: u64 = digits.parse().ok()?;
+    let digits = zone[1..].replace(':', "");
+    let number: u64 = match digits.len() {
+        2 => digits.parse::<u64>().ok()? * 100,
+        4 => digits.parse().ok()?,
+        _ => return None,
+    };
     let offset = Duration::from_secs(number / 100 * 3600 + number % 100 * 60);
     if zone.starts_with('+') { local.checked_sub(offset) } else { local.checked_add(offset) }
 }
@@ -177,6 +181,8 @@ mod tests {
             ("2026-03-01 03:30:00 +0100", 0),
             ("2026-02-28T21:00:00-05:30", 0),
             ("2026-03-01T02:30:00.25Z", 250),
+            ("2026-03-01T03:30:00,250999999+01:00", 250),
+            ("2026-03-01 03:30:00.250999+01", 250),
             ("2026-03-01T02:30:60Z", 59_000),
             ("9999-12-31T23:59:59Z", 251_629_968_599_000),
         ] {
@@ -187,7 +193,7 @@ mod tests {
             "2026-03-01",
             "2026-03-01T02:30:00",
             "2026-03-01T02:30Z",
-            "2026-03-01T02:30:00+01",
+            "2026-03-01T02:30:00+1",
             "20260301T023000Z",
             "2026-3-1T2:30:00Z",
             "2026-02-30T02:30:00Z",

@@ -3,7 +3,7 @@
 mod continuing;
 
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate::Config;
 use quorate::archive::{PlanReader, ReplayEnd, RestoreError};
@@ -12,6 +12,7 @@ use quorate::history::At;
 use quorate_archive::{
     Archive, ArchiveError, BackupName, Catalog, OpenArchive, RestorePlan, SegmentKind,
 };
+use serde_json::json;
 
 use super::backups::{describe, record, time_text};
 use crate::arguments::archive::{ArchiveAction, ArchiveArguments};
@@ -66,20 +67,40 @@ pub(super) fn restore(
     let _spinner = progress::spinner("restoring");
     let end = match until {
         Some(At::Revision(revision)) => ReplayEnd::Revision(revision),
-        Some(At::Time(time)) => {
-            ReplayEnd::Time(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
-        }
+        Some(At::Time(time)) => end_at(archive, time)?,
         _ => ReplayEnd::Never,
     };
     let plan = plan_until(archive, end)?;
     let restored = PlanReader { archive, plan, end, go_on: &|| Ok(()) }.restore(config, options)?;
-    let mut warnings = Vec::new();
-    if matches!(end, ReplayEnd::Revision(wanted) if restored.info.revision < wanted) {
-        warnings.push("The archive has nothing nearer to that revision.".to_owned());
-    }
     let obstacle = restored.obstacle;
-    warnings.extend(obstacle.iter().map(|it| format!("WARNING: the log leads no further: {it}.")));
+    let warning = obstacle.iter().map(|it| format!("WARNING: the log leads no further: {it}."));
+    let warnings = warning.collect();
     Ok(RestoredArchive { name: plan.backup, info: restored.info, obstacle, warnings })
+}
+
+/// Looks for a time in the log after a backup that has no later write.
+fn end_at(archive: &OpenArchive, time: SystemTime) -> Result<ReplayEnd, Failure> {
+    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let backups = select(archive, None)?;
+    let newest_before = |end: u64| backups.iter().rfind(|backup| backup.time < end).copied();
+    let search = |backup: BackupName| {
+        let plan = archive.plan_from(backup)?;
+        PlanReader { archive, plan, end: ReplayEnd::Never, go_on: &|| Ok(()) }.end_at(time)
+    };
+    let newest = newest_before(seconds).ok_or_else(no_earlier_backup)?;
+    // The last writes of a backup get their time mark only after it.
+    if let Some(marked) = newest_before(seconds.saturating_sub(MARKED_WITHIN_SECONDS))
+        && marked != newest
+        && let Ok(end) = search(marked)
+    {
+        return Ok(end);
+    }
+    Ok(search(newest)?)
+}
+
+fn no_earlier_backup() -> Failure {
+    let failure = Failure::new("the archive has no backup from before that point");
+    failure.advice("`quorate archive list` shows its backups.")
 }
 
 /// Creates a data folder from one backup, without the log after it.
@@ -101,20 +122,16 @@ fn plan_until(archive: &OpenArchive, end: ReplayEnd) -> Result<RestorePlan, Fail
     let is_before = |backup: &BackupName| match end {
         ReplayEnd::Never => true,
         ReplayEnd::Revision(revision) => backup.revision <= revision,
-        ReplayEnd::Time(time) => backup.time <= time,
     };
     let catalog = archive.catalog()?;
-    let Some(plan) = catalog.plan(is_before) else {
-        let failure = Failure::new("the archive has no backup from before that point");
-        return Err(failure.advice("`quorate archive list` shows its backups."));
-    };
+    let plan = catalog.plan(is_before).ok_or_else(no_earlier_backup)?;
     let lacks_saved = catalog.heads.values().any(|head| head.saved_revision > plan.revision);
     match (end, catalog.damage) {
         (ReplayEnd::Never, Some(damage)) if lacks_saved => {
             Err(Failure::new(damage).advice(TAKE_INTACT))
         }
         (ReplayEnd::Never, _) => Ok(plan),
-        // The log after an older backup may have been deleted. The result says how far it has led.
+        // The log after an older backup may have been deleted. The error says how far it leads.
         _ => Ok(archive.plan_from(plan.backup)?),
     }
 }
@@ -233,6 +250,14 @@ impl From<RestoreError> for Failure {
             RestoreError::Archive(error) => error.into(),
             RestoreError::Backup(error) => error.into(),
             broken @ RestoreError::BrokenLog { .. } => Self::new(broken).advice(TAKE_INTACT),
+            RestoreError::NotReached { revision, time, ref obstacle } => {
+                let saved_at = time_text(time);
+                let mut text = error.to_string();
+                text.extend(saved_at.iter().map(|time| format!(", as of {time}")));
+                text.extend(obstacle.iter().map(|cause| format!(": {cause}")));
+                let details = json!({ "newest_revision": revision, "saved_at": saved_at });
+                Self::new(text).advice(NAME_A_POINT).details(details)
+            }
         }
     }
 }
@@ -248,4 +273,10 @@ impl From<ArchiveError> for Failure {
     }
 }
 
-const TAKE_INTACT: &str = "`restore --until 0s` takes what is intact.";
+const TAKE_INTACT: &str =
+    "`restore --until 0s` names the newest revision that is intact, and `--until` takes that one.";
+const NAME_A_POINT: &str = "Give that revision to take what there is. A plain number is a \
+    revision; `date -Ins -d @SECONDS` writes a time.";
+
+/// A leader marks the time of a write within so long.
+const MARKED_WITHIN_SECONDS: u64 = 2;

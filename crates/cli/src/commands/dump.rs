@@ -59,8 +59,12 @@ impl Writer<'_> {
         let folder = scratch.folder()?;
         let config = frugal(&folder.path().join("data"));
         let until = self.arguments.keys.at;
-        let restored =
-            archive::restore(&archive, until, &config, backup::RestoreOptions::default())?;
+        let restored = archive::restore(
+            &archive,
+            until,
+            &config,
+            backup::Restore::default().keeping_revisions(),
+        )?;
         for warning in &restored.warnings {
             self.out.remark(warning)?;
         }

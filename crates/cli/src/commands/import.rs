@@ -1,6 +1,7 @@
 //! The command `import`.
 
 mod following;
+mod left_behind;
 mod merging;
 mod replica;
 
@@ -25,7 +26,9 @@ pub(super) fn run(arguments: &Import, scratch: &Scratch, out: &mut Output) -> Re
     }
     let Some(data) = &arguments.data else {
         let target = merging::MergeTarget::connect(arguments)?;
-        let opened = OpenSource::of_etcd(&mut open(arguments, scratch)?.0, &options, scratch)?;
+        let (mut file, _bar) = open(arguments, scratch)?;
+        left_behind::check_merge(arguments, &file)?;
+        let opened = OpenSource::of_etcd(&mut file, &options, scratch)?;
         return target.merge(&opened.content.reader(), out);
     };
     if arguments.follow {
@@ -59,13 +62,21 @@ fn open(
     let source: &Path = &arguments.source;
     if let Some(url) = as_url(source) {
         let remote = Remote::connect(url, &arguments.access)?;
-        return download(&remote, scratch).map_err(|stop| remote.failure(stop));
+        let (file, bar) = download(&remote, scratch).map_err(|stop| remote.failure(stop))?;
+        if !file.members().is_empty() || arguments.into.is_some() {
+            left_behind::check_cluster(arguments, &remote)?;
+        }
+        return Ok((file, bar));
     }
     if source.is_dir() && Kind::of(source)? == Kind::MemberFolder {
         let failure = Failure::usage(format!("{} belongs to Quorate already", source.display()));
         return Err(failure.advice("Use `quorate backup` and `quorate restore` to copy it."));
     }
-    open_etcd(source, arguments.wal_dir.as_deref())
+    let opened = open_etcd(source, arguments.wal_dir.as_deref())?;
+    if source.is_dir() {
+        left_behind::check_folder(arguments, source)?;
+    }
+    Ok(opened)
 }
 
 /// Fetches a snapshot of a running cluster.

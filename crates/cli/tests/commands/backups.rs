@@ -1,7 +1,7 @@
 //! Backups, repairs, and the commands that need no data.
 
 use std::fs::{self, File};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate::hub::Hub;
 use quorate::settings::Engine;
@@ -22,15 +22,15 @@ fn both_kinds_of_files_are_verified_and_restored_from_paths_and_streams() {
     for file in ["backup", "snapshot"] {
         assert_contains(&site.text(&format!("verify {file}")), &["is valid", "made at 20"]);
         assert_eq!(site.json(&format!("verify {file}"))["cluster"], cluster);
-        site.text(&format!("restore {file} {file}-path --bump-revision 100"));
+        site.text(&format!("restore {file} {file}-path --keep-revisions --bump-revision 100"));
         for line in ["verify -".to_owned(), format!("restore - {file}-stream")] {
             let output = site.quorate(&line).stdin(File::open(site.path(file)).unwrap()).output();
             assert_contains(&succeeded(&line, &output.unwrap()), &["revision 7"]);
         }
-        for (folder, revision) in [("path", 108), ("stream", 8)] {
+        for (folder, revisions) in [("path", 108..109), ("stream", 1 << 32..1 << 53)] {
             let node = Node::open(Config::new(site.path(&format!("{file}-{folder}")))).unwrap();
             assert_eq!(node.get("/app/config/color").wait().unwrap().unwrap().value, "green");
-            assert_eq!(node.put("k", "v").wait().unwrap().header.revision, revision);
+            assert!(revisions.contains(&node.put("k", "v").wait().unwrap().header.revision));
         }
     }
 }
@@ -147,21 +147,66 @@ fn an_archive_is_listed_verified_and_restored() {
     assert_contains(&site.text("archive list archive"), &[&good, &bad, "Generation 2 has a final"]);
     assert_eq!(site.quorate("archive verify archive").output().unwrap().status.code(), Some(1));
     site.refuses(&format!("archive restore archive new --backup {bad}"), 1, &["not a backup"]);
-    site.text("archive restore archive new");
+    site.text("archive restore archive new --keep-revisions");
     let node = Node::open(Config::new(site.path("new"))).unwrap();
     assert_eq!(node.put("k", "v").wait().unwrap().header.revision, 8);
+}
+
+fn start_with_archive(site: &Site, name: &str) -> Replica {
+    let replicas = Replicas::list([name]).voters(1).without_volumes();
+    let config = Config::new(site.path(name)).named(name).in_process(&Hub::new());
+    let config = config.engine(Engine::Checkpoint).request_timeout(Duration::from_secs(90));
+    let replicas = replicas.archive(Archive::folder(site.path("archive")));
+    Replica::start(config, replicas).expect("the settings are valid")
+}
+
+#[test]
+fn a_restore_to_a_time_has_the_state_of_that_time_or_names_the_newest_one() {
+    let site = Site::with_member(Engine::Checkpoint);
+    fs::create_dir(site.path("archive")).unwrap();
+    let replica = start_with_archive(&site, "first");
+    let db = replica.client();
+    let write = |value| db.put("k", value).wait().unwrap().header.revision;
+    let marked_from = |revision| loop {
+        let now = SystemTime::now();
+        if db.revision_at(now).wait().is_ok_and(|found| found >= revision) {
+            return now;
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    };
+    let first = write("first");
+    replica.on_archived(first).unwrap().wait().unwrap();
+    // The first backup is of an earlier second.
+    std::thread::sleep(Duration::from_secs(1));
+    let times = ["a", "b", "c"].map(|value| marked_from(write(value)));
+    marked_from(write("later"));
+    let newest = write("last");
+    replica.on_archived(newest).unwrap().wait().unwrap();
+    let wanted = times.map(|time| db.revision_at(time).wait().unwrap());
+    replica.kill();
+
+    for (time, revision) in times.into_iter().zip(wanted) {
+        let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_micros();
+        let line = format!("-Ins -d @{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+        let time = succeeded(&line, &site.command("date", &line).output().unwrap());
+        let restored =
+            site.json(&format!("archive restore archive at{revision} --until {}", time.trim()));
+        assert_eq!(restored["revision"], revision);
+    }
+    for point in ["2999-01-01T00:00:00,5+01:00", "1800000000"] {
+        let line = format!("--json archive restore archive late --until {point}");
+        let output = site.quorate(&line).output().unwrap();
+        let error: Value = serde_json::from_slice(&output.stderr).unwrap();
+        assert_eq!((output.status.code(), &error["newest_revision"]), (Some(1), &json!(newest)));
+    }
+    site.text(&format!("archive restore archive late --until {newest}"));
 }
 
 #[test]
 fn the_log_of_an_archive_is_restored_up_to_a_revision_and_given_up_from_outside() {
     let site = Site::with_member(Engine::Checkpoint);
     fs::create_dir(site.path("archive")).unwrap();
-    let start = |name: &str| {
-        let replicas = Replicas::list([name]).voters(1).without_volumes();
-        let config = Config::new(site.path(name)).named(name).in_process(&Hub::new());
-        let config = config.engine(Engine::Checkpoint).request_timeout(Duration::from_secs(90));
-        Replica::start(config, replicas.archive(Archive::folder(site.path("archive")))).unwrap()
-    };
+    let start = |name| start_with_archive(&site, name);
     let crashed = start("first");
     let revisions = ["a", "b", "c"].map(|value| {
         let revision = crashed.client().put("k", value).wait().unwrap().header.revision;
@@ -193,9 +238,8 @@ fn the_log_of_an_archive_is_restored_up_to_a_revision_and_given_up_from_outside(
         }
     }
     assert_contains(&site.text("archive verify archive"), &["is valid"]);
-    let in_gap = revisions[2] + 1;
-    for (wanted, reached) in [(later[0], later[0]), (in_gap, revisions[2])] {
-        let restored = site.json(&format!("archive restore archive at{wanted} --until {wanted}"));
-        assert_eq!(restored["revision"], reached);
-    }
+    let restored = site.json(&format!("archive restore archive later --until {}", later[0]));
+    assert_eq!(restored["revision"], later[0]);
+    let lost = format!("archive restore archive lost --until {}", revisions[2] + 1);
+    site.refuses(&lost, 1, &[&format!("at revision {}", revisions[2])]);
 }

@@ -21,12 +21,14 @@ fn the_folder_of_a_killed_etcd_includes_what_only_its_log_has() {
         v2.args([etcd.url(), "set", "k", "v"]).env("ETCDCTL_API", "2").output().unwrap();
         client.grant(77);
         client.put(PutRequest::new("app/last", "acknowledged").lease(77));
+        site.refuses(&format!("import {} data", etcd.url()), 1, &["v2 API", "--leave-behind"]);
         drop(etcd);
 
-        let imported = site.json("import etcd data");
+        site.refuses("import etcd data", 1, &["v2 API", "--leave-behind"]);
+        let imported = site.json("import etcd data --leave-behind");
         assert!(imported["logged_requests"].as_u64() > Some(0), "{imported}");
         assert!(imported["cluster"].is_string(), "{imported}");
-        site.text("import etcd/member part --prefix app/");
+        site.text("import etcd/member part --prefix app/ --leave-behind");
         let files = site.json("inspect etcd")["files"].to_string();
         assert!(files.contains("write-ahead log") && !files.contains("unknown"), "{files}");
         let etcd = tools.start(site, "etcd", &flags);
@@ -197,10 +199,10 @@ fn snapshots_of_a_newer_and_of_a_bumped_etcd_keep_their_hashes() {
         assert_eq!(site.json("verify file")["revision"], revision);
         for line in [
             "import file imported --engine checkpoint",
-            "restore file restored",
+            "restore file restored --keep-revisions",
             "backup imported backup",
-            "restore backup again",
-            "force-new-cluster again --yes",
+            "restore backup again --keep-revisions",
+            "detach-copy again --yes",
             "export again exported",
         ] {
             site.text(line);

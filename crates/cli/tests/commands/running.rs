@@ -45,6 +45,7 @@ fn status_follows_a_cluster_until_it_has_no_quorum() {
     let names = ["a", "b", "c"];
     let [a, b, c] = names.map(|name| {
         let config = Config::in_memory(&MemoryData::new()).named(name).zone(format!("zone-{name}"));
+        let config = config.compact_when_full(false);
         Node::open(config.in_process(&hub).cluster(Cluster::of_names("t", names))).expect(WORKS)
     });
     let gateway = Gateway::builder(&a).listen("http://127.0.0.1:0").serve().expect(WORKS);

@@ -157,8 +157,7 @@ problems! {
         "start their consumers, or remove them";
     DataAside: "data_aside", Warning after 0,
         "Data that a replica has put aside fill its disk",
-        "move them elsewhere or delete them, but mind that a folder kept-N may have writes that \
-         the cluster lacks";
+        "move them elsewhere or delete them, after a look at those that writes_aside names";
     EngineNotChanged: "engine_not_changed", Warning after 0,
         "The replica could not convert its state, and goes on with its former engine",
         "remove the cause that the log names, and restart the replica";
@@ -192,10 +191,23 @@ problems! {
     BackupOverdue: "backup_overdue", Warning after 0,
         "The regular backups fail or are late, so a loss of the volumes would cost more writes",
         "give their folder room and the permission to write; the log names the cause";
-    StartedEmpty: "started_empty", Critical after 0,
-        "The cluster has started empty, although there are backups",
-        "stop the replicas, set their data aside, and run `quorate restore` with the backup that \
-         the log names; or move the backups away if they are of no use";
+    FolderFailed: "folder_failed", Warning after 10,
+        "A replica cannot use its data folder, so it holds no data and has no vote",
+        "repair or replace its volume, or remove the cause that the log names; it then goes on by \
+         itself";
+    WritesAside: "writes_aside", Warning after 0,
+        "Data that a replica has put aside may have acknowledged writes that the cluster lacks",
+        "`quorate dump FOLDER` shows them; put back what is needed, and move that folder away";
+
+    // Access
+    PlainText: "plain_text", Warning after 0,
+        "Every process that reaches the port of the replicas can join them, and use all keys",
+        "give all of them --peer-auto-tls with a secret as --initial-cluster-token, or \
+         certificates; or choose plain text with --replicas-insecure";
+    V2Open: "v2_open", Warning after 0,
+        "Authentication is enabled, but clients without a user can use the keys of the v2 API",
+        "close it with `curl -u root -X DELETE URL/v2/auth/guests`, or choose that it stays open \
+         with PUT";
 
     // Jobs, schedules, deliveries and indexes
     JobsDead: "jobs_dead", Warning after 0,

@@ -69,6 +69,21 @@ pub struct Hello {
     pub login: Option<(String, String)>,
 }
 
+impl Hello {
+    /// Returns the id of a replica's client for a random one. The fields of a hello cannot grow,
+    /// so the first 32 bits of its id are the mark.
+    pub(crate) fn id_of_replica(random: u128) -> u128 {
+        (u128::from(REPLICA_MARK) << 96) | (random & (u128::MAX >> 32))
+    }
+
+    /// Returns whether the client says that it is a replica without credentials.
+    pub fn is_of_replica(&self) -> bool {
+        self.client.0 >> 32 == u64::from(REPLICA_MARK)
+    }
+}
+
+const REPLICA_MARK: u32 = u32::from_be_bytes(*b"repl");
+
 impl std::fmt::Debug for Hello {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Hello").field("version", &self.version).finish_non_exhaustive()

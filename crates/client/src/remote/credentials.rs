@@ -21,6 +21,8 @@ pub struct ClientCredentials {
 #[derive(Clone)]
 pub(super) enum Proof {
     None,
+    /// None either, but the client says that it is a replica.
+    OfReplica,
     #[cfg(feature = "tls-no-provider")]
     Secret(Vec<Vec<u8>>),
     #[cfg(feature = "tls-no-provider")]
@@ -35,6 +37,33 @@ impl ClientCredentials {
     /// otherwise.
     pub fn insecure() -> Self {
         Self { proof: Proof::None, login: None }
+    }
+
+    /// Returns those of a replica of the program `member`. Applications must not use it.
+    #[doc(hidden)]
+    pub fn of_plain_replica() -> Self {
+        Self { proof: Proof::OfReplica, login: None }
+    }
+
+    /// Returns the user that logs in. Applications must not use it.
+    #[doc(hidden)]
+    pub fn login_user(&self) -> Option<&str> {
+        self.login.as_ref().map(|(user, _)| user.as_str())
+    }
+
+    /// Reads the client's own certificate. Applications must not use it.
+    #[doc(hidden)]
+    #[cfg(feature = "tls-no-provider")]
+    pub fn certificate_text(&self) -> Option<Vec<u8>> {
+        match &self.proof {
+            Proof::Tls { certificate_and_key: Some([Pem::Text(text), _]), .. } => {
+                Some(text.clone())
+            }
+            Proof::Tls { certificate_and_key: Some([Pem::File(path), _]), .. } => {
+                std::fs::read(path).ok()
+            }
+            _ => None,
+        }
     }
 
     /// Returns credentials for TLS in which both sides prove that they know the client secret. It
@@ -109,7 +138,7 @@ impl ClientCredentials {
 
     pub(super) fn protection(&self) -> Protection {
         match self.proof {
-            Proof::None => Protection::None,
+            Proof::None | Proof::OfReplica => Protection::None,
             #[cfg(feature = "tls-no-provider")]
             Proof::Secret(_) => Protection::Secret,
             #[cfg(feature = "tls-no-provider")]

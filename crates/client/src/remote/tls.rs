@@ -19,7 +19,7 @@ use super::secret::{self, provider};
 /// Returns the settings for credentials, without reading a file.
 pub(super) fn settings(proof: &Proof) -> Option<Arc<ReloadedTls<ClientConfig>>> {
     match proof.clone() {
-        Proof::None => None,
+        Proof::None | Proof::OfReplica => None,
         Proof::Secret(secret) => Some(ReloadedTls::new(Vec::new(), Vec::new(), move |_, _| {
             secret::client_config(&secret).map_err(|error| unusable("the client secret", error))
         })),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::Request;
@@ -13,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use quorate::gateway::HttpConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
 use tracing::debug;
@@ -49,6 +51,7 @@ pub(crate) struct ClientOrigin {
     pub(crate) tls: Option<TlsStream>,
     pub(crate) loopback: Option<LocalMarker>,
     pub(crate) permit: Option<ConnectionPermit>,
+    pub(crate) watched: Option<Arc<HttpConnection>>,
 }
 
 /// Handles the requests of a connection, in HTTP/1.1 or HTTP/2, until the client disconnects or the
@@ -60,7 +63,7 @@ pub(crate) async fn serve(
     limits: ClientLimits,
     closing: ShutdownSignal,
 ) {
-    let executor = InlineExecutor::default();
+    let executor = InlineExecutor::of(origin.watched.clone());
     let mut calls = InlineCalls::new(&executor);
     let mut builder = builder(&limits, executor);
     offered.arrivals = offered.arrivals.map(ArrivalQueue::for_connection);
@@ -130,7 +133,12 @@ impl Service<Request<Incoming>> for RequestHandler {
             && calls::is_call(&request)
             && !request.headers().contains_key(http::header::ORIGIN)
         {
-            return services.clone().call(request);
+            // The executor counts the calls of HTTP/2.
+            let is_counted = request.version() >= http::Version::HTTP_2;
+            return match self.origin.watched.clone().filter(|_| !is_counted) {
+                Some(watched) => run_counted(watched, services.clone(), request),
+                None => services.clone().call(request),
+            };
         }
         if let Some(permit) = &self.origin.permit {
             request.extensions_mut().insert(permit.clone());
@@ -142,8 +150,28 @@ impl Service<Request<Incoming>> for RequestHandler {
         if let Some(loopback) = self.origin.loopback {
             request.extensions_mut().insert(loopback);
         }
-        Box::pin(self.offered.http.clone().call(request))
+        match self.origin.watched.clone() {
+            Some(watched) => run_counted(watched, self.offered.http.clone(), request),
+            None => Box::pin(self.offered.http.clone().call(request)),
+        }
     }
+}
+
+/// Runs a request, during which its connection is not idle.
+fn run_counted<S>(
+    watched: Arc<HttpConnection>,
+    mut service: S,
+    request: Request<Incoming>,
+) -> BoxFuture<'static, Result<Response, Infallible>>
+where
+    S: tower::Service<Request<Body>, Response = Response, Error = Infallible, Future: Send>,
+    S: Send + 'static,
+{
+    let handle = async move |request| {
+        let Ok(response) = service.call(request).await;
+        response
+    };
+    Box::pin(async move { Ok(watched.run(request.map(Body::new), handle).await) })
 }
 
 fn builder(limits: &ClientLimits, executor: InlineExecutor) -> Builder<InlineExecutor> {

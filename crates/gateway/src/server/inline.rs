@@ -10,18 +10,31 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
+use quorate::gateway::HttpConnection;
 
 /// The executor of one connection. It collects new calls for [`InlineCalls::run`].
 #[derive(Clone, Default)]
-pub(super) struct InlineExecutor(Arc<Mutex<Vec<InlineCall>>>);
+pub(super) struct InlineExecutor {
+    calls: Arc<Mutex<Vec<InlineCall>>>,
+    /// The connection, which is not idle while it has a call.
+    watched: Option<Arc<HttpConnection>>,
+}
+
+impl InlineExecutor {
+    pub(super) fn of(watched: Option<Arc<HttpConnection>>) -> Self {
+        Self { calls: Arc::default(), watched }
+    }
+}
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for InlineExecutor {
     fn execute(&self, future: F) {
-        self.0.lock().push(InlineCall { future: Some(Box::pin(future)), polls: 0 });
+        let running = self.watched.as_ref().map(HttpConnection::begin_call);
+        let future = future.map(|()| drop(running));
+        self.calls.lock().push(InlineCall { future: Some(Box::pin(future)), polls: 0 });
     }
 }
 
@@ -51,7 +64,7 @@ impl InlineCalls {
                 if connection.as_mut().poll(context).is_ready() {
                     return Poll::Ready(());
                 }
-                let mut new = self.new.0.lock();
+                let mut new = self.new.calls.lock();
                 if new.is_empty() {
                     return Poll::Pending;
                 }
@@ -71,7 +84,7 @@ impl InlineCalls {
 /// Calls refer to their executor, which must not keep them.
 impl Drop for InlineCalls {
     fn drop(&mut self) {
-        let _cancelled = std::mem::take(&mut *self.new.0.lock());
+        let _cancelled = std::mem::take(&mut *self.new.calls.lock());
     }
 }
 

@@ -12,8 +12,8 @@ use quorate::auth::AuthState;
 use quorate::auth::Realm;
 use quorate::{Client, Error};
 use quorate_kv_api::{
-    Access, Api, AuthAction, AuthChange, AuthError, AuthQuery, AuthStep, GUEST, KvError,
-    Permission, ROOT,
+    Access, Api, AuthAction, AuthChange, AuthError, AuthQuery, AuthStep, Constraint, GUEST,
+    KvError, Permission, ROOT,
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -35,6 +35,7 @@ pub(super) async fn serve(
     let (what, name) = path.split_once('/').unwrap_or((path, ""));
     let methods: &[Method] = match (what, name) {
         ("users" | "roles", "") => &[Method::GET],
+        ("guests", "") => &[Method::PUT, Method::DELETE],
         ("enable", "") | ("users" | "roles", _) => &[Method::GET, Method::PUT, Method::DELETE],
         _ => return (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     };
@@ -60,7 +61,17 @@ impl V2Handler {
             let enabled = state().await?.realm(Api::V2).is_enabled();
             return Ok(json(StatusCode::OK, &json!({ "enabled": enabled })));
         }
-        let client = self.root(head, AuthQuery::MayManage(Api::V2)).await?;
+        let of_v3 = self.root_of_v3(head).await?;
+        if what == "guests" {
+            let client =
+                of_v3.ok_or_else(|| refused(KvError::Auth(AuthError::NoUser).into(), ""))?;
+            let changed = client.auth().admit_v2_guests(head.method == Method::PUT).await;
+            return changed.map(|()| StatusCode::OK.into_response()).map_err(|it| refused(it, ""));
+        }
+        let client = match of_v3 {
+            Some(client) => client,
+            None => self.root(head, AuthQuery::MayManage(Api::V2)).await?,
+        };
         let status = match (what, &head.method) {
             ("users", &Method::GET) => return users::get(state().await?.realm(Api::V2), name),
             (_, &Method::GET) => return roles::get(state().await?.realm(Api::V2), name),
@@ -84,6 +95,13 @@ impl V2Handler {
             _ => self.apply(&client, disable).await?,
         };
         Ok(status.into_response())
+    }
+
+    /// Returns the handle of a client that has sent the password of the root of the v3 API.
+    async fn root_of_v3(&self, head: &Parts) -> Result<Option<Client>, HttpError> {
+        let found = self.authenticator.identify_v3_root(&head.headers, &head.extensions).await;
+        let credentials = found.map_err(|error| refused(error, ""))?;
+        Ok(credentials.map(|root| self.host.narrowed(Constraint::Client(root))))
     }
 
     async fn users(&self) -> Result<AuthState, HttpError> {

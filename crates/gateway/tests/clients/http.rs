@@ -9,7 +9,7 @@ use quorate::members::NewMember;
 use quorate::{Cluster, Config, MemoryData, Node};
 use quorate_gateway::{Gateway, ServiceSet};
 
-use crate::TestServer;
+use crate::{TestServer, headers};
 
 /// Much longer than any response takes on a slow machine.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -48,7 +48,7 @@ pub(crate) fn ask_at(url: &str, method: &str, path: &str, body: &str) -> (u16, S
     (status(&head), body)
 }
 
-fn status(head: &str) -> u16 {
+pub(crate) fn status(head: &str) -> u16 {
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     status.expect("an answer has a status")
 }
@@ -278,8 +278,8 @@ fn browser_requests_are_checked_by_host_and_origin() {
     assert!(good.contains(&format!("{allowed}https://good.example\r\n")), "{good}");
     let evil = ask("GET /health", "Host: localhost\r\nOrigin: https://evil.example\r\n");
     assert!(!evil.contains(allowed), "{evil}");
-    let unrestricted = begin(TestServer::new().url(), "GET /health", "Host: any\r\n", "").0;
-    assert!(unrestricted.contains(&format!("{allowed}*\r\n")), "{unrestricted}");
+    let by_default = begin(TestServer::new().url(), "GET /health", "Host: any\r\n", "").0;
+    assert!(!by_default.contains(allowed), "{by_default}");
 }
 
 #[test]
@@ -300,4 +300,11 @@ fn a_lock_does_not_accept_a_key_that_was_created_together_with_another_one() {
         node.delete("app/2").wait().unwrap();
         assert_eq!(waiting.join().unwrap(), 200);
     });
+}
+
+#[test]
+fn headers_are_bounded_one_by_one_and_in_sum() {
+    let node = Node::open(Config::in_memory(&MemoryData::new()).memory(headers::BUDGET)).unwrap();
+    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
+    headers::check_bounds(gateway.urls()[0].trim_start_matches("http://"), "/version");
 }

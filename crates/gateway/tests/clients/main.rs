@@ -5,6 +5,8 @@ mod compaction;
 mod console;
 mod etcdctl;
 mod go;
+#[path = "../../../../tests/common/headers.rs"]
+mod headers;
 mod http;
 mod http2;
 mod memory;
@@ -12,6 +14,7 @@ mod streams;
 mod tls;
 mod two_clusters;
 mod users;
+mod v2_guests;
 mod without_data;
 mod without_leader;
 

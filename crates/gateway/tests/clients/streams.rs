@@ -21,6 +21,10 @@ pub(crate) fn connect(served: &TestServer) -> TcpStream {
     stream
 }
 
+fn admitting_a_page() -> TestServer {
+    TestServer::with(|gateway| gateway.listen("127.0.0.1:0").origins(["http://a"]))
+}
+
 pub(crate) fn websocket(served: &TestServer, origin: &str) -> Result<WebSocket<TcpStream>, String> {
     let mut request = "ws://any/v3/watch".into_client_request().expect("it is a URL");
     request.headers_mut().insert("origin", origin.parse().expect("it is text"));
@@ -51,7 +55,7 @@ fn a_request_body_that_stays_open_gets_responses() {
 
 #[test]
 fn a_websocket_watches_until_it_is_closed() {
-    let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").origins(["http://a"]));
+    let served = admitting_a_page();
     assert!(websocket(&served, "http://b").unwrap_err().contains("403"));
     let mut socket = websocket(&served, "http://a").unwrap();
     socket.send(Message::text(WATCH_A)).unwrap();
@@ -68,7 +72,7 @@ fn a_websocket_watches_until_it_is_closed() {
 
 #[test]
 fn a_burst_has_a_response_for_each_revision_and_history_shares_one() {
-    let served = TestServer::new();
+    let served = admitting_a_page();
     let burst = || {
         let sent =
             [(); 100].map(|()| served.node.txn().then(put("a1", "")).then(put("a2", "")).commit());
@@ -90,7 +94,7 @@ fn a_burst_has_a_response_for_each_revision_and_history_shares_one() {
 
 #[test]
 fn revisions_of_a_burst_share_responses_only_beyond_seven_watches() {
-    let served = TestServer::new();
+    let served = admitting_a_page();
     let watch = |_| {
         let mut socket = websocket(&served, "http://a").unwrap();
         socket.send(Message::text(WATCH_A)).unwrap();
@@ -122,7 +126,7 @@ fn revisions_of_a_burst_share_responses_only_beyond_seven_watches() {
 
 #[test]
 fn requested_progress_is_exact_while_events_arrive_all_the_time() {
-    let served = TestServer::new();
+    let served = admitting_a_page();
     let mut socket = websocket(&served, "http://a").unwrap();
     for _ in 0..2 {
         socket.send(Message::text(WATCH_A)).unwrap();
@@ -160,7 +164,7 @@ fn requested_progress_is_exact_while_events_arrive_all_the_time() {
 
 #[test]
 fn nothing_is_sent_between_the_fragments_of_a_revision() {
-    let served = TestServer::new();
+    let served = admitting_a_page();
     for key in ["a1", "a2", "a3", "a4"] {
         served.node.put(key, vec![0; 1 << 20]).wait().unwrap();
     }

@@ -229,6 +229,7 @@ fn waiter_that_loses_its_permission_leaves_the_queue() {
         served.node.put("app/holder", "").wait().unwrap();
         served
             .node
+            .as_user("app")
             .lease_grant_with(quorate::api::LeaseGrantRequest { id: 1, ttl: 600 })
             .wait()
             .unwrap();

@@ -73,6 +73,10 @@ pub enum AuthAction {
     GrantPermission = 9,
     /// Revokes the permission with the range of `permission` from `role`.
     RevokePermission = 10,
+    /// Lets the v2 API follow only its own switch and its role `guest`, until the next `Enable`.
+    OpenV2 = 11,
+    /// Makes the v2 API require a user while the v3 API does.
+    CloseV2 = 12,
 }
 
 /// A token that a member has issued after it verified a password.
@@ -140,6 +144,12 @@ impl AuthChange {
 impl CommandRequest for AuthChange {
     fn check(&self, _limits: &Limits) -> Result<(), KvError> {
         self.validate()
+    }
+
+    fn since(&self) -> u32 {
+        let of_guests = [AuthAction::OpenV2, AuthAction::CloseV2].map(i32::from);
+        let is_new = self.steps.iter().any(|step| of_guests.contains(&step.action));
+        if is_new { quorate_types::since::CLOSED_V2 } else { 0 }
     }
 }
 

@@ -223,6 +223,12 @@ impl Cluster {
         page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
     }
 
+    /// Returns whether a member's metrics show a problem that is a warning.
+    pub(crate) fn has_warning(&self, slot: usize, problem: &str) -> bool {
+        let name = format!(r#"quorate_problem{{problem="{problem}",severity="warning"}}"#);
+        self.metric(slot, &name) == Some(1.0)
+    }
+
     /// Returns a page of a member, with its head; `None` if it does not respond.
     pub(crate) fn page(&self, slot: usize, path: &str) -> Option<String> {
         page(&self.members[slot].client_url, path)

@@ -27,4 +27,5 @@ mod readiness;
 mod replicas;
 mod rolling;
 mod security;
+mod strangers;
 mod wildcards;

@@ -89,7 +89,7 @@ fn flags_of_fixed_clusters_and_of_replicas_exclude_each_other() {
     }
 }
 
-fn until(holds: impl Fn() -> bool) {
+pub(crate) fn until(holds: impl Fn() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "the condition does not come true");

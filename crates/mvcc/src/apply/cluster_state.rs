@@ -40,6 +40,8 @@ pub(crate) struct ClusterState {
     pub(crate) indexes: IndexTable,
     /// See [`Reader::last_write`](crate::Reader::last_write). It is not stored.
     pub(crate) last_write: LogIndex,
+    /// See [`Reader::last_mark`](crate::Reader::last_mark). It is not stored.
+    pub(crate) last_mark: LogIndex,
     /// The revision at which a replay of the log takes no more writes. It is not stored.
     pub(crate) replay_end: Option<i64>,
     members: Arc<Members>,
@@ -56,6 +58,7 @@ impl ClusterState {
             members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
             members_touched: false,
             last_write: Head::read(|key| view.get(META, key))?.applied.index,
+            last_mark: LogIndex::new(0),
             replay_end: None,
             auth: AuthRows::load(view)?,
             timeline: Timeline::load(view)?,
@@ -118,6 +121,7 @@ impl ClusterState {
     fn publish_for_maintenance(&self, shared: &SharedState) {
         shared.reserve_history_size.store(self.reserve.used.history_size(), Ordering::Relaxed);
         shared.last_write.store(self.last_write.get(), Ordering::Release);
+        shared.last_mark.store(self.last_mark.get(), Ordering::Release);
         *shared.expiry_clock.lock() = self.expiry.clock();
         shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }

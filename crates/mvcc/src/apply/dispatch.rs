@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::{Caller, Command, CommandResponse, KvError, Limits, Proposal, with_commands};
-use quorate_storage::KeyRange;
 use quorate_types::since;
 
 use super::execute::{Execute as _, Execution};
@@ -35,7 +34,8 @@ impl Execution<'_, '_> {
         self.full = full.filter(|_| self.has_reserve());
         let version = self.cluster.members().version();
         self.room = self.room.at_cluster_version(version);
-        let is_open = self.cluster.members().generation.is_open();
+        let members = self.cluster.members();
+        let is_open = members.generation.is_open() && !members.awaits_jump();
         let clock = self.cluster.expiry.clock();
         let result = match command {
             Some(Command::Group(group)) if since <= version && is_open => {
@@ -93,6 +93,9 @@ impl Execution<'_, '_> {
             Ok(_) => self.head.revision = self.revision(),
             Err(_) => self.changeset.take_back(before.revision)?,
         }
+        if let Some(head) = self.jumped.take() {
+            *self.head = head;
+        }
         self.head.check_after(&before);
         self.reset_changes();
         self.write_deferred(result.is_ok())?;
@@ -147,10 +150,13 @@ impl Execution<'_, '_> {
         execute(command, self)
     }
 
-    /// Refuses a command unless the generation of the cluster is open, or it changes no data.
+    /// Refuses a command that changes data, unless the generation of the cluster is open and its
+    /// revision has jumped.
     fn check_generation(&self, command: &Command) -> Result<(), KvError> {
         let has_replayed = self.cluster.replay_end.is_some_and(|end| self.head.revision >= end);
-        let is_open = self.cluster.members().generation.is_open() && !has_replayed;
+        let members = self.cluster.members();
+        let is_early = members.awaits_jump() && !matches!(command, Command::Jump(_));
+        let is_open = members.generation.is_open() && !has_replayed && !is_early;
         if is_open || command.leaves_data_unchanged() { Ok(()) } else { Err(KvError::Frozen) }
     }
 
@@ -164,11 +170,7 @@ impl Execution<'_, '_> {
         if !self.follows(since::USERS) {
             return Ok(());
         }
-        let first = |rows: &KeyRange| {
-            let first = self.changeset.lease_keys_scan(rows)?.next().transpose()?;
-            Ok(first.map(|(key, _)| key))
-        };
-        self.cluster.auth.state.authorize(caller, operation, &first)
+        self.cluster.auth.state.authorize(caller, operation, &*self.changeset)
     }
 }
 

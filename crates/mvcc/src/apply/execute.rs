@@ -56,6 +56,8 @@ pub(crate) struct Execution<'a, 'p> {
     pub(super) deferred: FollowUp,
     /// The last version from before the command that was found to have no timer, and has got none.
     pub(super) untimed: Cell<Option<Revision>>,
+    /// The head after the command, if that has skipped revisions.
+    pub(super) jumped: Option<Head>,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,
 }
@@ -81,6 +83,7 @@ impl<'a, 'p> Execution<'a, 'p> {
             jobs: JobChanges::default(),
             deferred: FollowUp::new(),
             untimed: Cell::new(None),
+            jumped: None,
             changes: 0,
         }
     }

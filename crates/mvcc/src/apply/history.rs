@@ -33,6 +33,7 @@ impl Execute for GuardedRestoreRequest {
 impl Execute for TimeMark {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         execution.cluster.timeline.mark(self, execution.head);
+        execution.cluster.last_mark = execution.head.applied.index;
         Ok(execution.header())
     }
 

@@ -7,9 +7,13 @@ use quorate_kv_api::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     ResponseHeader, key_after,
 };
-use quorate_types::LogIndex;
+use quorate_storage::{KeyRange, StorageError};
+use quorate_types::{LogIndex, since};
 
+use crate::apply::changeset::Changeset;
 use crate::apply::execute::{Execute, Execution};
+use crate::auth::leases::LeaseFacts;
+use crate::lease::owner::LeaseOwner;
 use crate::lease::{Lease, attached_key, attachments, user_key};
 use crate::usage::turnover::{KEY_SIZE, RoomNeed};
 use crate::{LEASE_KEYS, RequestError, StoreError};
@@ -30,6 +34,9 @@ impl Execute for LeaseGrantRequest {
         assert!(!leases.contains(id), "the id {id} of a new lease is free");
         let ttl = self.ttl;
         leases.set(id, Lease { granted_ttl: ttl, renewed_at, remaining_ttl: None });
+        if execution.follows(since::LEASE_OWNERS) {
+            execution.changeset.leases.set_owner(id, LeaseOwner::of(&execution.caller));
+        }
         let header = execution.header();
         Ok(LeaseGrantResponse { header, id, ttl, error: String::new() })
     }
@@ -126,6 +133,16 @@ impl Execute for LeaseCheckpointRequest {
 
     fn changes_content(&self) -> bool {
         false
+    }
+}
+
+impl LeaseFacts for Changeset<'_> {
+    fn first_attachment(&self, rows: &KeyRange) -> Result<Option<Bytes>, StorageError> {
+        Ok(self.lease_keys_scan(rows)?.next().transpose()?.map(|(key, _)| key))
+    }
+
+    fn owner(&self, id: i64) -> Result<Option<LeaseOwner>, StoreError> {
+        Ok(self.leases.owner(id).cloned())
     }
 }
 

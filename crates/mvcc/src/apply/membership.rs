@@ -1,7 +1,7 @@
 //! Membership commands. They do not change the stored data, so no alarm blocks them: resolving an
 //! alarm may require a membership change.
 
-use quorate_kv_api::generation::GenerationRequest;
+use quorate_kv_api::generation::{GenerationRequest, JumpRequest};
 use quorate_kv_api::{
     KvError, MemberPublishRequest, MembersChangeRequest, MembersFoundRequest, MembersResponse,
     ResponseHeader, VersionRequest,
@@ -69,6 +69,29 @@ impl Execute for GenerationRequest {
             execution.cluster.members_mut().generation = self.to;
         }
         Ok(execution.header())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+/// It changes no key, so it makes its revision itself.
+impl Execute for JumpRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
+        let jumps = execution.cluster.members().jumps;
+        if !jumps.is_due {
+            return Ok(execution.header());
+        }
+        let (distance, jumps) = jumps.jump(execution.head.revision, self.time_us);
+        let head = execution.head.after_gap(distance)?;
+        if execution.cluster.replay_end.is_some_and(|end| head.revision > end) {
+            return Err(KvError::Frozen.into());
+        }
+        execution.cluster.members_mut().jumps = jumps;
+        execution.v2.jump(distance);
+        execution.jumped = Some(head);
+        Ok(ResponseHeader::at(head.revision))
     }
 
     fn changes_content(&self) -> bool {

@@ -18,7 +18,11 @@ impl Execute for AuthChange {
                 DeleteRangeRequest::prefix(results_prefix(&step.user)).execute(execution)?;
             }
         }
-        execution.cluster.auth.change(self)?;
+        if self.api() == Api::V2 && execution.follows(since::CLOSED_V2) {
+            execution.cluster.auth.state.check_v2_manager(&execution.caller)?;
+        }
+        let version = execution.cluster.members().version();
+        execution.cluster.auth.change(self, version)?;
         Ok(execution.header())
     }
 

@@ -7,14 +7,15 @@ use prost::Message;
 use quorate_kv_api::{
     Access, Api, AuthAction, AuthChange, AuthError, AuthStep, KvError, Limits, Permission, ROOT,
 };
+use quorate_types::since;
 
 use super::rows::{AuthRows, Row};
-use super::{IndexedRole, Realm, RoleRecord, User};
+use super::{IndexedRole, Realm, RoleRecord, User, V2Guests};
 
 impl AuthRows {
     /// Applies all steps of a change, or none.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M304))]
-    pub(crate) fn change(&mut self, change: &AuthChange) -> Result<(), KvError> {
+    pub(crate) fn change(&mut self, change: &AuthChange, version: u32) -> Result<(), KvError> {
         if change.steps.is_empty() {
             return Ok(());
         }
@@ -24,7 +25,7 @@ impl AuthRows {
             return Err(AuthError::Changed.into());
         }
         let mut edit =
-            Edit { api, realm, touched: BTreeSet::from([Row::Head]), takes_rights: false };
+            Edit { api, version, realm, touched: BTreeSet::from([Row::Head]), takes_rights: false };
         change.steps.iter().try_for_each(|step| edit.step(step))?;
         let has_root = edit.realm.user(ROOT).is_some_and(|root| root.has_role(ROOT));
         if edit.realm.is_enabled() && !has_root {
@@ -50,6 +51,8 @@ impl AuthRows {
 /// A copy of a realm while it is changed.
 struct Edit {
     api: Api,
+    /// That of the cluster.
+    version: u32,
     realm: Realm,
     touched: BTreeSet<Row>,
     /// Whether a caller may have lost a right.
@@ -66,6 +69,12 @@ impl Edit {
         match action {
             // As in etcd, these cases keep the auth revision.
             A::Enable => return Ok(self.enable()?),
+            A::OpenV2 | A::CloseV2 if self.api == Api::V3 => {
+                let is_open = action == A::OpenV2;
+                let guests = if is_open { V2Guests::Admitted } else { V2Guests::Refused };
+                self.realm.head.set_v2_guests(guests);
+                return Ok(());
+            }
             A::Disable if !self.realm.is_enabled() => return Ok(()),
             A::GrantRole if self.user(&step.user)?.has_role(&step.role) => return Ok(()),
             A::Disable => {
@@ -99,6 +108,10 @@ impl Edit {
     fn enable(&mut self) -> Result<(), AuthError> {
         if !self.realm.user(ROOT).ok_or(AuthError::NoRootUser)?.has_role(ROOT) {
             return Err(AuthError::NoRootRole);
+        }
+        // A script that enables it at each start must not lock clients out at an update.
+        if self.api == Api::V3 && self.version >= since::CLOSED_V2 && !self.realm.is_enabled() {
+            self.realm.head.set_v2_guests(V2Guests::Refused);
         }
         self.realm.head.is_enabled = true;
         Ok(())

@@ -4,16 +4,15 @@ use bytes::Bytes;
 use quorate_kv_api::{
     Access, Api, AuthError, Caller, Constraint, Credentials, GUEST, Permission, ROOT, prefix_end,
 };
-use quorate_storage::{KeyRange, StorageError};
+use quorate_storage::KeyRange;
 
 use super::key_set::RangeEnd;
+use super::leases::LeaseFacts;
 use super::needs::{Need, Needs as _};
 use super::{AuthState, Realm, User};
+use crate::lease::owner::LeaseOwner;
 use crate::lease::{attachments, user_key};
 use crate::{Operation, RequestError};
-
-/// Returns the first key of a range of the table `lease_keys`.
-pub(crate) type FirstAttachment<'a> = &'a dyn Fn(&KeyRange) -> Result<Option<Bytes>, StorageError>;
 
 /// What one constraint of a caller permits.
 #[derive(Clone, Copy)]
@@ -53,7 +52,7 @@ impl AuthState {
         &self,
         caller: &Caller,
         operation: Operation<'_>,
-        attached: FirstAttachment<'_>,
+        leases: &dyn LeaseFacts,
     ) -> Result<(), RequestError> {
         for constraint in caller.constraints() {
             if let Constraint::Client(client) = constraint
@@ -64,7 +63,9 @@ impl AuthState {
             }
             match self.rights(constraint) {
                 Ok(Rights::All) => {}
-                Ok(rights) => operation.needs(&mut |need| rights.check(need, attached))?,
+                Ok(rights) => {
+                    operation.needs(&mut |need| rights.check(need, constraint, leases))?
+                }
                 Err(cause) => operation.needs(&mut |_| Err(cause.clone().into()))?,
             }
         }
@@ -76,6 +77,29 @@ impl AuthState {
     pub(crate) fn restriction<'a>(&'a self, caller: &'a Caller) -> Option<Restriction<'a>> {
         let mut all = caller.constraints().filter_map(|constraint| self.rights(constraint).ok());
         all.find(|rights| !matches!(rights, Rights::All)).map(Restriction)
+    }
+
+    /// Returns whether a caller may use a lease whatever keys that has.
+    pub(crate) fn owns(&self, caller: &Caller, owner: Option<&LeaseOwner>) -> bool {
+        caller.constraints().all(|constraint| {
+            owner.is_none_or(|owner| owner.has(constraint))
+                || matches!(self.rights(constraint), Ok(Rights::All))
+        })
+    }
+
+    /// Refuses a client of the v2 API that is not its root, if the v3 API requires users. Until
+    /// version 9, any client could create that root.
+    pub(crate) fn check_v2_manager(&self, caller: &Caller) -> Result<(), AuthError> {
+        for constraint in caller.constraints() {
+            if let Constraint::Client(client) = constraint
+                && client.api() == Api::V2
+                && self.realm(Api::V3).is_enabled()
+                && !matches!(self.rights_of_v2_user(client)?, Rights::All)
+            {
+                return Err(AuthError::NotRoot);
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether each constraint of a caller lets it write some key.
@@ -104,11 +128,20 @@ impl AuthState {
         let realm = self.realm(client.api());
         let is_anonymous = client.user.is_empty() && client.verified_at.is_none();
         match client.api() {
+            Api::V2 if self.is_v2_closed() => self.rights_of_v2_user(client),
             _ if !realm.is_enabled() && !client.is_always_checked => Ok(Rights::All),
             Api::V2 if is_anonymous => Ok(Rights::Guest(realm)),
             Api::V3 if is_anonymous => Err(AuthError::NoUser),
             _ => Rights::of_user(realm, &client.user, client.verified_at),
         }
+    }
+
+    /// Returns the rights of a user of the v2 API, whether that requires one or not.
+    fn rights_of_v2_user<'a>(&'a self, client: &'a Credentials) -> Result<Rights<'a>, AuthError> {
+        if client.user.is_empty() && client.verified_at.is_none() {
+            return Err(AuthError::NoUser);
+        }
+        Rights::of_user(self.realm(Api::V2), &client.user, client.verified_at)
     }
 
     fn check_v2(&self, client: &Credentials, need: Need<'_>) -> Result<(), AuthError> {
@@ -145,13 +178,19 @@ impl<'a> Rights<'a> {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M300, M301, M305))]
-    fn check(self, need: Need<'_>, attached: FirstAttachment<'_>) -> Result<(), RequestError> {
+    fn check(
+        self,
+        need: Need<'_>,
+        constraint: &Constraint,
+        leases: &dyn LeaseFacts,
+    ) -> Result<(), RequestError> {
         match (need, self) {
             (Need::AnyUser, _) => Ok(()),
             (Need::Keys { access, key, range_end }, _) => {
                 Ok(self.check_keys(access, key, range_end)?)
             }
-            (Need::Attached { access, lease }, _) => self.check_attached(access, lease, attached),
+            (Need::Attached { access, lease }, _) => self.check_attached(access, lease, leases),
+            (Need::Lease(lease), _) => self.check_lease(lease, constraint, leases),
             (Need::User(wanted), Self::User { name, .. }) if wanted == name => Ok(()),
             (Need::Role(role), Self::User { user, .. }) if user.has_role(role) => Ok(()),
             _ => Err(AuthError::NotRoot.into()),
@@ -176,15 +215,32 @@ impl<'a> Rights<'a> {
         Err(AuthError::KeysDenied { missing: Box::new(missing) })
     }
 
+    /// Lets a caller that is not the owner of a lease reach it only through its keys.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M530))]
+    fn check_lease(
+        self,
+        lease: i64,
+        constraint: &Constraint,
+        leases: &dyn LeaseFacts,
+    ) -> Result<(), RequestError> {
+        let is_owner = leases.owner(lease)?.is_none_or(|owner| owner.has(constraint));
+        if !is_owner {
+            let denied = AuthError::LeaseDenied { lease, access: Access::Write };
+            leases.first_attachment(&attachments(lease))?.ok_or(denied)?;
+            self.check_attached(Access::Write, Some(lease), leases)?;
+        }
+        Ok(())
+    }
+
     /// Skips each permitted range with one seek, so the cost does not grow with the number of keys.
     fn check_attached(
         self,
         access: Access,
         lease: Option<i64>,
-        first: FirstAttachment<'_>,
+        leases: &dyn LeaseFacts,
     ) -> Result<(), RequestError> {
         let mut rows = lease.map_or_else(KeyRange::all, attachments);
-        while let Some(row) = first(&rows)? {
+        while let Some(row) = leases.first_attachment(&rows)? {
             let key = user_key(&row);
             let id = &row[..row.len() - key.len()];
             let denied = AuthError::LeaseDenied { lease: lease.unwrap_or(0), access };

@@ -28,6 +28,8 @@ pub(super) enum Need<'a> {
         access: Access,
         lease: Option<i64>,
     },
+    /// Being the owner of a lease, or the right to write its keys, of which it has at least one.
+    Lease(i64),
     Nodes {
         access: Access,
         path: &'a str,
@@ -62,8 +64,9 @@ impl Needs for Operation<'_> {
             Self::Watch(KeySpan::Key(key)) => check(keys(Read, key, b"")),
             Self::Watch(KeySpan::From(start)) => check(keys(Read, start, b"\0")),
             Self::Watch(KeySpan::Range { start, end }) => check(keys(Read, start, end)),
-            Self::TimeToLive(request) if request.keys => check(attached(Read, request.id)),
-            Self::TimeToLive(_) | Self::Inspect => check(Need::AnyUser),
+            Self::TimeToLive(request) if request.keys => of_lease(Read, request.id, check),
+            Self::TimeToLive(request) => check(Need::Lease(request.id)),
+            Self::Inspect => check(Need::AnyUser),
             Self::Leases => check(Need::Attached { access: Read, lease: None }),
             Self::Nodes { path, recursive } => check(Need::Nodes { access: Read, path, recursive }),
             Self::Administer => check(Need::Root),
@@ -95,8 +98,8 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
             check(keys(Read, &request.key, b""))
         }
         Command::LeaseGrant(_) | Command::SessionGrant(_) => check(Need::AnyUser),
-        Command::LeaseRevoke(request) => check(attached(Write, request.id)),
-        Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),
+        Command::LeaseRevoke(request) => of_lease(Write, request.id, check),
+        Command::LeaseKeepAlive(request) => of_lease(Write, request.id, check),
         Command::Alarm(alarm) if alarm.action == AlarmAction::Get as i32 => check(Need::AnyUser),
         Command::V2(request) => {
             check(Need::Nodes { access: Write, path: &request.path, recursive: request.recursive })
@@ -135,6 +138,7 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
         | Command::MembersChange(_)
         | Command::MemberPublish(_)
         | Command::Generation(_)
+        | Command::Jump(_)
         | Command::Version(_) => check(Need::Root),
     }
 }
@@ -145,7 +149,7 @@ fn of_put(put: &PutRequest, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> A
     check(keys(Write, key, b""))?;
     if *lease != 0 {
         // Otherwise the key would keep the owner of the lease from renewing or revoking it.
-        check(attached(Write, *lease))?;
+        of_lease(Write, *lease, check)?;
     }
     if *prev_kv { check(keys(Read, key, b"")) } else { Ok(()) }
 }
@@ -223,6 +227,11 @@ fn keys<'a>(access: Access, key: &'a [u8], range_end: &'a [u8]) -> Need<'a> {
     Need::Keys { access, key, range_end }
 }
 
-fn attached(access: Access, lease: i64) -> Need<'static> {
-    Need::Attached { access, lease: Some(lease) }
+fn of_lease(
+    access: Access,
+    lease: i64,
+    check: &mut impl FnMut(Need<'_>) -> AuthTarget,
+) -> AuthTarget {
+    check(Need::Attached { access, lease: Some(lease) })?;
+    check(Need::Lease(lease))
 }

@@ -52,6 +52,6 @@ pub(crate) fn replace_stored(batch: &mut WriteBatch, auth: &StoredAuth) {
         put(Row::Role(name), RoleRecord { permissions }.encode_to_vec());
     }
     let changes = auth.revision.saturating_sub(1);
-    let head = RealmHead { is_enabled: auth.is_enabled, changes, disabled_at: 0, size };
+    let head = RealmHead { is_enabled: auth.is_enabled, changes, size, ..RealmHead::default() };
     batch.put(META, V3_PREFIX.to_owned() + &Row::Head.name(), head.encode_to_vec());
 }

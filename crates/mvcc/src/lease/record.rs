@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_storage::KeyRange;
 use quorate_types::LogIndex;
 
+use crate::lease::owner::LeaseOwner;
 use crate::tables::codec::{Decoder, Malformed, VARINT_LEN_MAX, put_varint};
 use crate::{LEASES, StoreError};
 
@@ -49,19 +50,28 @@ impl Lease {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
+        self.encode_with(None)
+    }
+
+    /// Returns the record of a lease that may have an owner.
+    pub(crate) fn encode_with(&self, owner: Option<&LeaseOwner>) -> Bytes {
         let mut out = Vec::with_capacity(1 + 3 * VARINT_LEN_MAX);
         out.push(RECORD_VERSION);
         put_varint(&mut out, self.granted_ttl as u64);
         put_varint(&mut out, self.renewed_at.get());
         put_varint(&mut out, self.remaining_ttl.unwrap_or(0) as u64);
+        if let Some(owner) = owner {
+            owner.encode_into(&mut out);
+        }
         out.into()
     }
 
-    fn decode(record: &[u8]) -> Result<Self, Malformed> {
+    fn decode(record: &[u8]) -> Result<(Self, Option<LeaseOwner>), Malformed> {
         let mut decoder = Decoder::new(record);
         let lease = Self::read(&mut decoder)?;
+        let owner = if decoder.is_at_end() { None } else { Some(LeaseOwner::read(&mut decoder)?) };
         decoder.end()?;
-        Ok(lease)
+        Ok((lease, owner))
     }
 
     /// Reads a lease that other fields may follow.
@@ -88,10 +98,19 @@ pub(crate) fn lease_key(id: i64) -> [u8; ID_LEN] {
 
 /// Decodes a row of `leases`.
 pub(crate) fn decode_lease(key: &[u8], record: &[u8]) -> Result<(i64, Lease), StoreError> {
+    decode_owned_lease(key, record).map(|(id, lease, _)| (id, lease))
+}
+
+/// Does the same, and also returns the owner. A lease from before cluster version 9 has none.
+pub(crate) fn decode_owned_lease(
+    key: &[u8],
+    record: &[u8],
+) -> Result<(i64, Lease, Option<LeaseOwner>), StoreError> {
     let corrupt = |detail| StoreError::corrupt(LEASES, key, detail);
     let id = key.try_into().map(i64::from_be_bytes);
     let id = id.map_err(|_| corrupt("key is not a lease id"))?;
-    Ok((id, Lease::decode(record).map_err(corrupt)?))
+    let (lease, owner) = Lease::decode(record).map_err(corrupt)?;
+    Ok((id, lease, owner))
 }
 
 /// Returns the key in `lease_keys` that attaches a user key to a lease.
@@ -122,6 +141,8 @@ pub(crate) fn user_key(attached_key: &Bytes) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use quorate_kv_api::{Caller, Constraint};
+
     use super::*;
 
     fn lease(granted_ttl: i64, renewed_at: u64, remaining_ttl: Option<i64>) -> Lease {
@@ -142,10 +163,23 @@ mod tests {
             for length in 0..record.len() {
                 assert!(Lease::decode(&record[..length]).is_err());
             }
-            assert!(Lease::decode(&[record, b"\0"].concat()).is_err());
+            assert!(Lease::decode(&[record, b"\0\0"].concat()).is_err());
         }
         assert_eq!(lease_key(0x0102), *b"\0\0\0\0\0\0\x01\x02");
         assert_eq!(lease_key(-2), *b"\xff\xff\xff\xff\xff\xff\xff\xfe");
+    }
+
+    #[test]
+    fn golden_owners() {
+        let user = Caller::application().narrowed(Constraint::User("a".to_owned()));
+        for (caller, record) in [
+            (Caller::application(), &b"\x01\x05\x07\x00\x00"[..]),
+            (&user, b"\x01\x05\x07\x00\x01\x5e\x02\x5f\x9a\xde\x9e\xaf\x3e"),
+        ] {
+            let owner = Some(LeaseOwner::of(caller));
+            assert_eq!(lease(5, 7, None).encode_with(owner.as_ref()), record);
+            assert_eq!(Lease::decode(record), Ok((lease(5, 7, None), owner)));
+        }
     }
 
     #[test]

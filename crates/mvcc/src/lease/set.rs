@@ -6,13 +6,15 @@ use bytes::Bytes;
 use quorate_storage::{StorageError, WriteBatch};
 use quorate_types::{LogIndex, SplitMix64};
 
-use crate::lease::record::{Lease, decode_lease, lease_key};
+use crate::lease::owner::LeaseOwner;
+use crate::lease::record::{Lease, decode_owned_lease, lease_key};
 use crate::{LEASES, StoreError};
 
 /// All leases, and those changed since the last write.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseSet {
     leases: BTreeMap<i64, Lease>,
+    owners: BTreeMap<i64, LeaseOwner>,
     touched: BTreeSet<i64>,
 }
 
@@ -24,7 +26,8 @@ impl LeaseSet {
         let mut loaded = Self::default();
         for row in rows {
             let (key, record) = row?;
-            let (id, lease) = decode_lease(&key, &record)?;
+            let (id, lease, owner) = decode_owned_lease(&key, &record)?;
+            loaded.owners.extend(owner.map(|owner| (id, owner)));
             loaded.leases.insert(id, lease);
         }
         Ok(loaded)
@@ -32,6 +35,15 @@ impl LeaseSet {
 
     pub(crate) fn get(&self, id: i64) -> Option<Lease> {
         self.leases.get(&id).copied()
+    }
+
+    pub(crate) fn owner(&self, id: i64) -> Option<&LeaseOwner> {
+        self.owners.get(&id)
+    }
+
+    /// Records the owner of a lease that was just created.
+    pub(crate) fn set_owner(&mut self, id: i64, owner: LeaseOwner) {
+        self.owners.insert(id, owner);
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -56,6 +68,7 @@ impl LeaseSet {
     }
 
     pub(crate) fn remove(&mut self, id: i64) {
+        self.owners.remove(&id);
         let removed = self.leases.remove(&id);
         assert!(removed.is_some(), "lease {id} ended twice");
         self.touched.insert(id);
@@ -80,7 +93,7 @@ impl LeaseSet {
             let lease = self.get(id);
             let key = lease_key(id);
             match lease {
-                Some(lease) => batch.put(LEASES, key, lease.encode()),
+                Some(lease) => batch.put(LEASES, key, lease.encode_with(self.owner(id))),
                 None => batch.delete(LEASES, key),
             }
             changes.push((id, lease));

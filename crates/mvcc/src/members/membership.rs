@@ -14,6 +14,7 @@ use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};
 use quorate_types::since;
 
 use crate::members::id_series::IdSeriesList;
+use crate::members::jumps::JumpRecord;
 use crate::{META, StoreError};
 
 /// The key of the members in the table `meta`.
@@ -35,6 +36,7 @@ pub struct Members {
     pub(crate) lineage: Lineage,
     pub(crate) generation: Generation,
     pub(crate) id_series: IdSeriesList,
+    pub(crate) jumps: JumpRecord,
 }
 
 /// A removed member. Its id is never reused.
@@ -84,6 +86,8 @@ struct MembersRecord {
     generation: Option<Generation>,
     #[prost(message, optional, tag = "8")]
     id_series: Option<IdSeriesList>,
+    #[prost(message, optional, tag = "9")]
+    jumps: Option<JumpRecord>,
 }
 
 impl Members {
@@ -111,6 +115,7 @@ impl Members {
             lineage,
             generation,
             id_series,
+            jumps,
         } = MembersRecord::decode(record).map_err(|_| "record is not a list of members")?;
         let is_ascending = members.is_sorted_by(|one, other| one.id < other.id);
         if members.iter().any(|member| member.id == 0) || !is_ascending {
@@ -118,8 +123,6 @@ impl Members {
         }
         let members = members.into_iter().map(|member| (member.id, member)).collect();
         let lineage = lineage.map(Lineage::from).unwrap_or_default();
-        let generation = generation.unwrap_or_default();
-        let id_series = id_series.unwrap_or_default();
         Ok(Self {
             members,
             removed,
@@ -127,8 +130,9 @@ impl Members {
             changed,
             version,
             lineage,
-            generation,
-            id_series,
+            generation: generation.unwrap_or_default(),
+            id_series: id_series.unwrap_or_default(),
+            jumps: jumps.unwrap_or_default(),
         })
     }
 
@@ -142,6 +146,7 @@ impl Members {
             lineage: self.lineage.tip().map(|_| self.lineage.record(ERAS_MAX)),
             generation: Some(self.generation).filter(|it| *it != Generation::default()),
             id_series: Some(self.id_series.clone()).filter(|all| *all != IdSeriesList::default()),
+            jumps: Some(self.jumps).filter(|jumps| *jumps != JumpRecord::default()),
         };
         record.encode_to_vec()
     }
@@ -205,6 +210,11 @@ impl Members {
         self.generation
     }
 
+    /// Returns whether the revision has to jump before the next write. Not for applications.
+    pub fn awaits_jump(&self) -> bool {
+        self.jumps.is_due
+    }
+
     /// Records the bootstrap members, unless the membership is already recorded.
     pub(crate) fn found(
         &mut self,
@@ -223,7 +233,7 @@ impl Members {
     }
 
     /// Returns the membership of a new cluster that continues with the data of this one.
-    pub(crate) fn succeeded_by(self, members: &[Member], index: u64) -> Self {
+    pub(crate) fn succeeded_by(self, members: &[Member], index: u64, version_min: u32) -> Self {
         let mut removed = self.removed;
         removed
             .extend(self.members.into_keys().map(|id| RemovedMember { id, ..Default::default() }));
@@ -235,11 +245,12 @@ impl Members {
         let members: BTreeMap<u64, Member> = members.iter().map(since).collect();
         let bootstrap_ids = members.keys().copied().collect();
         // All members run this build, which supports recorded membership.
-        let version = self.version.max(since::MEMBERSHIP);
+        let version = self.version.max(since::MEMBERSHIP).max(version_min);
         let mut id_series = self.id_series;
         id_series.is_open = false;
         Self {
             id_series,
+            jumps: self.jumps,
             members,
             removed,
             bootstrap_ids,
@@ -451,124 +462,4 @@ const REMOVED_REACHED: usize = 8;
 const REMOVED_MAX: usize = 1_024;
 
 #[cfg(test)]
-mod tests {
-    use std::assert_matches;
-
-    use super::*;
-
-    fn member(id: u64) -> Member {
-        Member { id, peer_urls: vec![format!("h{id}:1")], version: 1, ..Member::default() }
-    }
-
-    fn bootstrapped(ids: &[u64]) -> Members {
-        let mut members = Members::default();
-        let all = ids.iter().copied().map(member).collect();
-        members.found(&MembersFoundRequest { members: all, version: 1 }, 3).unwrap();
-        members
-    }
-
-    fn change(members: &mut Members, changes: Vec<MemberChangeKind>) -> Result<(), KvError> {
-        let changes = changes.into_iter().map(Into::into).collect();
-        let request = MembersChangeRequest { after: members.changed, changes };
-        members.change(&request, members.changed + 1)
-    }
-
-    /// Formats the voters, then the learners after a bar.
-    fn shown(members: &Members) -> String {
-        let ids = |learners| {
-            let chosen = members.list().filter(|member| member.is_learner == learners);
-            chosen.map(|member| member.id.to_string()).collect::<Vec<_>>().join(" ")
-        };
-        format!("{} | {}", ids(false), ids(true)).trim_end_matches(" | ").to_owned()
-    }
-
-    #[test]
-    fn members_join_as_learners_and_removed_ids_stay_reserved() {
-        use MemberChangeKind::{Add, Demote, Promote, Remove};
-        let mut members = bootstrapped(&[1, 2, 3]);
-        change(&mut members, vec![Add(Member { is_joining: true, ..member(4) })]).unwrap();
-        assert_eq!(shown(&members), "1 2 3 | 4");
-        change(&mut members, vec![Promote(4)]).unwrap();
-        change(&mut members, vec![Demote(2), Remove(1)]).unwrap();
-        assert_eq!(shown(&members), "3 4 | 2");
-        assert_eq!(
-            change(&mut members, vec![Add(member(1))]),
-            Err(KvError::MemberExists { member: 1 })
-        );
-        assert_eq!(members.removed()[0].peer_urls, ["h1:1"]);
-        let read = Members::load(Some(members.encode().into())).unwrap();
-        assert_eq!(read, members);
-    }
-
-    #[test]
-    fn demotion_cancels_a_pending_promotion() {
-        use MemberChangeKind::{Add, Demote};
-        let mut members = bootstrapped(&[1]);
-        change(&mut members, vec![Add(Member { is_joining: true, ..member(2) })]).unwrap();
-        change(&mut members, vec![Demote(2)]).unwrap();
-        assert!(!members.get(2).unwrap().is_joining);
-    }
-
-    #[test]
-    fn replaced_member_is_removed_when_its_successor_is_promoted() {
-        use MemberChangeKind::{Add, Promote, Remove};
-        let mut members = bootstrapped(&[1, 2, 3]);
-        change(&mut members, vec![Add(Member { replaces: 3, ..member(4) })]).unwrap();
-        change(&mut members, vec![Add(Member { replaces: 2, ..member(5) })]).unwrap();
-        change(&mut members, vec![Remove(2)]).unwrap();
-        change(&mut members, vec![Promote(4), Promote(5)]).unwrap();
-        assert_eq!(shown(&members), "1 4 5");
-    }
-
-    #[test]
-    fn invalid_changes_are_refused_and_have_no_effect() {
-        use MemberChangeKind::{Add, Demote, Promote, Remove};
-        let mut members = bootstrapped(&[1, 2]);
-        let before = members.clone();
-        let same_address = Member { peer_urls: vec!["h1:1".into()], ..member(3) };
-        let many = (3..=Limits::MEMBERS_MAX as u64 + 1).map(|id| Add(member(id))).collect();
-        for (changes, refused) in [
-            (vec![Add(member(2))], KvError::MemberExists { member: 2 }),
-            (vec![Add(same_address)], KvError::PeerAddressExists { address: "h1:1".into() }),
-            (vec![Remove(9)], KvError::MemberNotFound { member: 9 }),
-            (vec![Promote(1)], KvError::NotLearner { member: 1 }),
-            (vec![Remove(1), Demote(2)], KvError::NoVoterLeft),
-            (many, KvError::TooManyMembers { limit: Limits::MEMBERS_MAX }),
-        ] {
-            assert_eq!(change(&mut members, changes), Err(refused));
-            assert_eq!(members, before);
-        }
-        let late = MembersChangeRequest { after: 2, changes: vec![Remove(1).into()] };
-        assert_eq!(members.change(&late, 9), Err(KvError::MembersChanged));
-        let unrecorded = Members::default().change(&late, 9);
-        assert_eq!(unrecorded, Err(KvError::MembersNotKept));
-    }
-
-    #[test]
-    fn only_the_latest_incarnation_can_publish() {
-        let mut members = bootstrapped(&[1, 2]);
-        let published = Member { name: "a".into(), data_id: 7, incarnation: 3, ..member(1) };
-        members.publish(&published).unwrap();
-        assert_eq!(members.get(1).unwrap().data_id, 7);
-        let lost = Err(KvError::MemberDataLost { member: 1 });
-        assert_eq!(
-            members.publish(&Member { data_id: 8, incarnation: 4, ..published.clone() }),
-            lost
-        );
-        assert_eq!(members.publish(&Member { incarnation: 2, ..published.clone() }), lost);
-        assert_eq!(members.publish(&Member { incarnation: 4, ..published }), Ok(()));
-    }
-
-    #[test]
-    fn version_is_raised_once_all_members_support_it() {
-        let newer = COMMANDS_VERSION + 1;
-        let mut members = bootstrapped(&[1, 2]);
-        members.raise_version(newer).unwrap();
-        assert_eq!(members.version(), 1);
-        for id in [1, 2] {
-            members.publish(&Member { version: newer, ..member(id) }).unwrap();
-        }
-        let raised = members.raise_version(newer);
-        assert_matches!(raised, Err(StoreError::NewerVersion { .. }));
-    }
-}
+mod tests;

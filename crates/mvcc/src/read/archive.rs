@@ -16,6 +16,11 @@ impl Reader {
         LogIndex::new(self.shared.last_write.load(Ordering::Acquire))
     }
 
+    /// Returns the last entry with a time mark since the opening, or 0.
+    pub fn last_mark(&self) -> LogIndex {
+        LogIndex::new(self.shared.last_mark.load(Ordering::Acquire))
+    }
+
     /// Returns the length of the cluster's lease on its archive, if it has one.
     pub fn archive_lease(&self) -> Option<Duration> {
         let seconds = self.shared.lease_seconds.load(Ordering::Acquire);

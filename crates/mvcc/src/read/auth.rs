@@ -1,14 +1,15 @@
 //! Reads on behalf of a caller, and reads of users and roles.
 
-use bytes::Bytes;
 use quorate_kv_api::{
-    Access, Api, AuthError, AuthInfo, AuthQuery, Caller, LeaseTimeToLiveRequest, Permission, ROOT,
+    Access, Api, AuthError, AuthInfo, AuthQuery, Caller, LeaseLeasesResponse,
+    LeaseTimeToLiveRequest, Permission, ROOT,
 };
-use quorate_storage::{Direction, KeyRange, StorageError, View};
 use quorate_types::Instant;
 
 use crate::auth::AuthState;
-use crate::{LEASE_KEYS, LeaseReading, Reader, RequestError};
+use crate::auth::leases::ViewedLeases;
+use crate::lease::record::lease_key;
+use crate::{LEASES, LeaseReading, Reader, RequestError};
 use quorate_kv_api::Operation;
 
 impl Reader {
@@ -44,8 +45,7 @@ impl Reader {
         operation: Operation<'_>,
     ) -> Result<(), RequestError> {
         self.check_intact()?;
-        let first = |rows: &KeyRange| first_attachment(&*self.shared.tables.view()?, rows);
-        state.authorize(caller, operation, &first)
+        state.authorize(caller, operation, &ViewedLeases(|| self.shared.tables.view()))
     }
 
     /// Returns [`Self::lease_reading`] if `caller` may read the lease. Its keys are checked in the
@@ -62,9 +62,38 @@ impl Reader {
     ) -> Result<LeaseReading, RequestError> {
         let state = self.shared.auth.read();
         let reading = self.lease_reading(request, now)?;
-        let first = |rows: &KeyRange| first_attachment(&*reading.source.view, rows);
-        state.authorize(caller, Operation::TimeToLive(request), &first)?;
+        let leases = ViewedLeases(|| Ok(reading.source.view.clone()));
+        state.authorize(caller, Operation::TimeToLive(request), &leases)?;
         Ok(reading)
+    }
+
+    /// Removes the leases from a list that `caller` may not see. Applications must not use this.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::Failed`].
+    pub fn hide_leases(
+        &self,
+        caller: &Caller,
+        list: &mut LeaseLeasesResponse,
+    ) -> Result<(), RequestError> {
+        let state = self.auth();
+        if state.restriction(caller).is_none() {
+            return Ok(());
+        }
+        let (source, _) = self.consistent_view()?;
+        let leases = ViewedLeases(|| Ok(source.view.clone()));
+        for lease in std::mem::take(&mut list.leases) {
+            let request = LeaseTimeToLiveRequest { id: lease.id, keys: false };
+            // The state may have lost a lease since the list was made, and with it its owner.
+            let exists = source.view.get(LEASES, &lease_key(lease.id))?.is_some();
+            match state.authorize(caller, Operation::TimeToLive(&request), &leases) {
+                Ok(()) if exists => list.leases.push(lease),
+                Ok(()) | Err(RequestError::Refused(_)) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(())
     }
 
     /// Returns the users and roles as of the last applied log entry.
@@ -102,12 +131,4 @@ impl Reader {
         }
         Ok(info)
     }
-}
-
-pub(crate) fn first_attachment(
-    view: &dyn View,
-    rows: &KeyRange,
-) -> Result<Option<Bytes>, StorageError> {
-    let first = view.scan(LEASE_KEYS, rows, Direction::Forward).next().transpose()?;
-    Ok(first.map(|(key, _)| key))
 }

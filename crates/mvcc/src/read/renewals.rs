@@ -11,13 +11,13 @@ use quorate_kv_api::{
     Caller, Command, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, OpRequest,
     Proposal, PutRequest, ResponseHeader, RestoreRequest, TxnRequest,
 };
-use quorate_storage::{KeyRange, View};
+use quorate_storage::View;
 use quorate_types::{CommandId, CommittedEntry, Instant, LogIndex, LoggedCommand};
 
 use crate::auth::AuthState;
-use crate::lease::record::{Lease, decode_lease, lease_key};
+use crate::auth::leases::ViewedLeases;
+use crate::lease::record::{Lease, decode_owned_lease, lease_key};
 use crate::members::sessions::SessionTable;
-use crate::read::auth::first_attachment;
 use crate::{LEASES, Operation, Reader, RequestError, SESSIONS};
 
 /// Serves renewals from the applied state and the entries after it. Applications must not use it.
@@ -127,13 +127,18 @@ impl RenewalLookahead {
         request: LeaseKeepAliveRequest,
     ) -> Result<Option<Lease>, RequestError> {
         // The flag is published after the view, and before the applied index.
-        if self.reader.applied().index < self.generation_changed || self.reader.is_frozen() {
+        let may_be_frozen = self.reader.applied().index < self.generation_changed;
+        if may_be_frozen || self.reader.is_frozen() || self.reader.members().awaits_jump() {
             return Ok(None);
         }
         let key = lease_key(request.id);
         let Some(record) = applied.view.get(LEASES, &key)? else { return Ok(None) };
-        let (_, lease) = decode_lease(&key, &record)?;
+        let (_, lease, owner) = decode_owned_lease(&key, &record)?;
         let caller = &proposal.caller;
+        // Any other caller loses its right with the last key.
+        if !applied.auth.owns(caller, owner.as_ref()) {
+            return Ok(None);
+        }
         applied.authorize(caller, &Command::LeaseKeepAlive(request))?;
         let stands_in_the_way = |(_, obstacle): &(LogIndex, Obstacle)| match obstacle {
             Obstacle::Revocation => true,
@@ -185,6 +190,7 @@ impl RenewalLookahead {
             | Command::MembersChange(_)
             | Command::MemberPublish(_)
             | Command::Version(_)
+            | Command::Jump(_)
             | Command::V2(_)
             | Command::MarkTime(_)
             | Command::SetLimits(_)
@@ -230,8 +236,8 @@ impl RenewalLookahead {
 
 impl AppliedState {
     fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), RequestError> {
-        let first = |rows: &KeyRange| first_attachment(&*self.view, rows);
-        self.auth.authorize(caller, Operation::Apply(command), &first)
+        let leases = ViewedLeases(|| Ok(self.view.clone()));
+        self.auth.authorize(caller, Operation::Apply(command), &leases)
     }
 
     /// Returns whether a command is no duplicate of an applied one. Unapplied commands can also

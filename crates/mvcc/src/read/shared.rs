@@ -62,6 +62,8 @@ pub(crate) struct SharedState {
     pub(crate) lease_seconds: AtomicU64,
     /// See [`Reader::last_write`](crate::Reader::last_write).
     pub(crate) last_write: AtomicU64,
+    /// See [`Reader::last_mark`](crate::Reader::last_mark).
+    pub(crate) last_mark: AtomicU64,
     /// The first revision after all gaps; 0 without any.
     gaps_end: AtomicI64,
     /// The bytes of all changes since the store was opened.
@@ -110,6 +112,7 @@ impl SharedState {
             is_frozen: AtomicBool::new(false),
             lease_seconds: AtomicU64::new(0),
             last_write: AtomicU64::new(0),
+            last_mark: AtomicU64::new(0),
             gaps_end: AtomicI64::new(head.gaps.last_end()),
             changes_size: AtomicU64::new(0),
             changes_count: AtomicU64::new(0),

@@ -14,7 +14,8 @@ use crate::auth::rows::AUTH_PREFIX;
 use crate::expiry::{CLOCK_KEY, without_times_of_day};
 use crate::history::timeline::STRETCH_PREFIX;
 use crate::keys::bump::BUMP_KEY;
-use crate::lease::{Lease, decode_lease};
+use crate::lease::Lease;
+use crate::lease::record::decode_owned_lease;
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::members::receipts::RECEIPTS_PREFIX;
 use crate::snapshot::meta_records::is_native_record;
@@ -32,9 +33,13 @@ pub struct NewCluster {
     pub members: Vec<Member>,
     /// The same membership, encoded for consensus.
     pub membership: Bytes,
-    /// The amount by which the revision is increased. Unless it is 0, all earlier revisions count
+    /// The number of revisions that it skips. Below cluster version 8, all earlier ones then count
     /// as compacted.
     pub revision_bump: u64,
+    /// Whether writes may have been lost. From version 9 on, its revision then jumps once more.
+    pub follows_loss: bool,
+    /// The cluster version that it has at least.
+    pub version_min: u32,
     /// Whether times to live go on from the moment of the data. Otherwise the time since then
     /// counts, as after a restart.
     pub ignores_downtime: bool,
@@ -86,14 +91,16 @@ impl NewCluster {
     ) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let head = Head::read(|key| Ok(before.get(key).cloned()))?;
         let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
-        let continues_archive = !generation.is_open() && members.version() >= since::SEGMENTS;
-        let head = if continues_archive {
+        let applied = Self::start(head.applied);
+        let mut members =
+            members.succeeded_by(&self.members, applied.index.get(), self.version_min);
+        let head = if members.version() >= since::SEGMENTS {
             head.after_gap(self.revision_bump)?
         } else {
             head.bumped(self.revision_bump)?
         };
-        let head = Head { applied: Self::start(head.applied), ..head };
-        let mut members = members.succeeded_by(&self.members, head.applied.index.get());
+        let head = Head { applied, ..head };
+        members.jumps.is_due |= self.follows_loss && members.version() >= since::TIMED_JUMPS;
         if !generation.is_open() {
             members.freeze(generation);
         }
@@ -181,8 +188,8 @@ pub(crate) fn restart_timers(engine: &dyn Engine) -> Result<(), StoreError> {
 /// Returns the row of a lease, or of the timer of a node, without its checkpoint.
 fn with_full_time(table: Table, key: &[u8], value: &[u8]) -> Result<Bytes, StoreError> {
     if table == LEASES {
-        let (_, lease) = decode_lease(key, value)?;
-        return Ok(Bytes::copy_from_slice(&Lease { remaining_ttl: None, ..lease }.encode()));
+        let (_, lease, owner) = decode_owned_lease(key, value)?;
+        return Ok(Lease { remaining_ttl: None, ..lease }.encode_with(owner.as_ref()));
     }
     let (_, mut timer) = NodeTimer::decode_row(key, value)?;
     timer.lease.remaining_ttl = None;

@@ -51,7 +51,11 @@ impl V2Shared {
     /// Publishes the changes of a run. Must be called after they are written to the engine.
     pub(crate) fn publish(&self, changes: V2Changes, timers_count: usize) {
         self.lessor.notify(&changes.timers, timers_count);
-        self.announcer.publish(&head(changes.index), None, changes.moments);
+        if changes.has_jumped {
+            self.announcer.publish_unwatched(&head(changes.index));
+        } else {
+            self.announcer.publish(&head(changes.index), None, changes.moments);
+        }
     }
 
     /// Publishes a state that has replaced the previous one.

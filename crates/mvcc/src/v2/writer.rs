@@ -33,6 +33,7 @@ pub(crate) struct V2Writer {
     moments: Vec<EventSet>,
     /// Whether events were written before the rest of their run.
     is_parted: bool,
+    has_jumped: bool,
 }
 
 /// The written changes of the v2 store, to be published.
@@ -41,6 +42,7 @@ pub(crate) struct V2Changes {
     pub(crate) moments: Vec<EventSet>,
     pub(crate) timers: Vec<(i64, Option<Lease>)>,
     pub(crate) is_parted: bool,
+    pub(crate) has_jumped: bool,
 }
 
 impl V2Writer {
@@ -57,6 +59,7 @@ impl V2Writer {
             forgotten: Vec::new(),
             moments: Vec::new(),
             is_parted: false,
+            has_jumped: false,
         })
     }
 
@@ -84,6 +87,13 @@ impl V2Writer {
     /// Returns the index of the next change.
     pub(crate) fn next_index(&self) -> u64 {
         self.head.index + 1
+    }
+
+    /// Skips indexes after a loss. The restore has removed all events.
+    pub(crate) fn jump(&mut self, distance: u64) {
+        let head = self.head.bumped(distance);
+        self.has_jumped |= head != self.head;
+        self.head = head;
     }
 
     /// Records an event and increases the index.
@@ -158,7 +168,7 @@ impl V2Writer {
     /// Appends all changes to `batch`; returns `None` if there are none.
     pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> Option<V2Changes> {
         let timers = self.timers.write_touched(batch);
-        if self.moments.is_empty() && timers.is_empty() {
+        if self.moments.is_empty() && timers.is_empty() && !self.has_jumped {
             return None;
         }
         self.rows.drain(batch);
@@ -172,6 +182,7 @@ impl V2Writer {
             moments: std::mem::take(&mut self.moments),
             timers,
             is_parted: std::mem::take(&mut self.is_parted),
+            has_jumped: std::mem::take(&mut self.has_jumped),
         })
     }
 }

@@ -378,6 +378,8 @@ fn new_clusters_keep_the_nodes_and_continue_at_a_later_index() {
             members: vec![member],
             membership: Bytes::from_static(b"m"),
             revision_bump,
+            follows_loss: false,
+            version_min: 0,
         };
         let mut target = TestStore::new();
         let mut staged = StagedSnapshot::begin_succession(target.store.engine(), cluster).unwrap();

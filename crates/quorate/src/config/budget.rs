@@ -145,6 +145,11 @@ impl MemoryBudget {
         self.part(if matches!(self, Self::Container { .. }) { 2 } else { 4 }, MEMORY_MAX)
     }
 
+    /// Returns the size of the headers and the idle connections of one server of HTTP.
+    pub(crate) fn for_connections(self) -> ByteSize {
+        self.part(8, MEMORY_MAX)
+    }
+
     /// Returns the size of the responses in flight, besides the oldest read and the largest unsent
     /// response. Reads get half of it, which must hold one step of 2 MiB.
     pub(crate) fn for_responses(self) -> ByteSize {

@@ -408,10 +408,10 @@ mod tests {
         let config = read(
             r#"{"data": "d", "keep_history": {"duration": "7days", "size": "1 GiB"},
                 "replace_dead_members": "10min", "scrub_interval": "1h",
-                "compact_when_full": true}"#,
+                "compact_when_full": false}"#,
         );
         let config = config.expect("all of it is known");
-        assert_eq!(config.compact_when_full, Some(true));
+        assert!(!config.compact_when_full);
         let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
         assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
         assert_eq!(config.replace_dead_members, Some(Duration::from_mins(10)));

@@ -63,21 +63,20 @@ impl Config {
     /// used three quarters of its quota, its memory or a disk. It also clears its alarm `NoSpace`
     /// when it has room again, as a replica always does.
     ///
-    /// Default: on at a replica, and off at a [`Node`](crate::Node). The setting should be equal on
-    /// all members.
+    /// Default: on. The setting should be equal on all members.
     ///
     /// ```
-    /// assert!(quorate::Config::new("data").compact_when_full(true).validate().is_ok());
+    /// assert!(quorate::Config::new("data").compact_when_full(false).validate().is_ok());
     /// ```
     #[must_use]
     pub fn compact_when_full(mut self, compact_when_full: bool) -> Self {
-        self.compact_when_full = Some(compact_when_full);
+        self.compact_when_full = compact_when_full;
         self
     }
 
     /// Returns whether the member clears its alarm `NoSpace`, because no operator does.
     pub(crate) fn ends_space_alarm(&self) -> bool {
-        self.replica.is_some() || self.compact_when_full == Some(true)
+        self.replica.is_some() || self.compact_when_full
     }
 
     /// Returns whether a setting says how much history is kept.

@@ -23,6 +23,8 @@ use crate::error::ConfigError;
 pub struct RemoteClients {
     proof: ClientProof,
     pub(crate) limits: ClientLimits,
+    /// Whether a client without credentials needs a user while authentication is enabled.
+    pub(crate) heeds_users: bool,
     #[cfg(feature = "tls-no-provider")]
     revocations: Option<Pem>,
 }
@@ -44,6 +46,13 @@ impl RemoteClients {
     /// Serves every process that reaches the port, without encryption and with all permissions.
     pub fn insecure() -> Self {
         Self::of(ClientProof::None)
+    }
+
+    /// Does the same until authentication is enabled, and then serves only users and replicas. For
+    /// the program `member`; applications must not use it.
+    #[doc(hidden)]
+    pub fn insecure_until_users() -> Self {
+        Self { heeds_users: true, ..Self::insecure() }
     }
 
     /// Serves the clients that know `secret`, with encryption and all permissions. It has at least
@@ -91,6 +100,7 @@ impl RemoteClients {
         Self {
             proof,
             limits: ClientLimits::default(),
+            heeds_users: false,
             #[cfg(feature = "tls-no-provider")]
             revocations: None,
         }
@@ -99,6 +109,7 @@ impl RemoteClients {
     /// Returns the credentials that these settings admit, unless they need certificates.
     pub(crate) fn credentials(&self) -> Option<ClientCredentials> {
         match &self.proof {
+            ClientProof::None if self.heeds_users => Some(ClientCredentials::of_plain_replica()),
             ClientProof::None => Some(ClientCredentials::insecure()),
             #[cfg(feature = "tls-no-provider")]
             ClientProof::Secret(all) => {

@@ -199,8 +199,7 @@ impl Maintenance {
         maintenance.history = Some(history.counting(memory.history_cost));
         maintenance.ends_space_alarms = config.ends_space_alarm();
         let kept_size = memory.history.map(|kept| kept.size.bytes());
-        maintenance.space =
-            space::SpaceMaintenance::new(config.compact_when_full == Some(true), kept_size);
+        maintenance.space = space::SpaceMaintenance::new(config.compact_when_full, kept_size);
         if config.ends_space_alarm() {
             maintenance.space = maintenance.space.without_operator();
         }

@@ -52,6 +52,7 @@ pub(crate) struct MemberMemory {
 pub(crate) struct MemoryPools {
     pub(crate) requests: Arc<RequestPool>,
     pub(crate) responses: Arc<ResponsePool>,
+    pub(crate) connection_room: ByteSize,
 }
 
 /// The unit in which the size of the history is counted.
@@ -143,6 +144,7 @@ impl MemoryPools {
         Self {
             requests: RequestPool::new(budget),
             responses: ResponsePool::new(budget.for_responses()),
+            connection_room: budget.for_connections(),
         }
     }
 }

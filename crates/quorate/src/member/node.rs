@@ -143,13 +143,12 @@ impl Node {
         let (log, disk) = DEVICES.get().iter().fold((log, disk), |own, it| it.on_disk(ids, own.0));
         let (given, peers) = known_addresses(&config, &identity, &folder, &reader);
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
-        let boot_id = draw_number();
         let room = Arc::new(DiskSpace::on(disk));
         let memory = MemberMemory::new(&config, quota_default);
         let mut maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
         let machine = machine_of(store, &identity, &given, &room);
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
-        let growth = machine.growth.clone();
+        let (growth, boot_id) = (machine.growth.clone(), draw_number());
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
         driver_config.contacts = given.with_own(peers);
         let address = given.own(&config, &identity, &folder, &*transport, tcp.as_deref());
@@ -162,6 +161,7 @@ impl Node {
         let housekeeping = driver.timers().dependent();
         let store = OpenStore::new(reader.clone());
         let member = Arc::new(Member {
+            startup: StartupGate::new(config.counts_downtime || reader.members().awaits_jump()),
             test_time: maintenance.follow_test_clock(&config, &housekeeping)?,
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(&own_address(&config, &identity, &reader.members())),
@@ -171,6 +171,7 @@ impl Node {
             limits: config.effective_limits(),
             fullness: FullnessNotes::new(&config),
             client_urls: config.client_urls,
+            replica_user: config.replica_user,
             is_published: AtomicBool::new(false),
             is_of_replica: config.replica.is_some(),
             election_timeout: config.election_timeout,
@@ -189,7 +190,6 @@ impl Node {
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),
-            startup: StartupGate::new(config.counts_downtime),
             foreign_tasks: ForeignTasks::of_member(),
             hashing: Mutex::default(),
             collection_due: Mutex::default(),

@@ -161,7 +161,7 @@ impl MemberBackend {
                 }
                 Some(Ok(Err(ProposeError::TimedOut))) => return Ok(false),
                 Some(Ok(Err(cause))) => return Err(cause.into()),
-                Some(Err(Abandoned)) => return Err(self.member.stopped()),
+                Some(Err(Abandoned)) => return Err(self.member.abandoned()),
                 None if self.member.is_without_quorum() => return Ok(false),
                 None => {}
             }
@@ -204,9 +204,12 @@ impl MemberBackend {
             Query::Hash(revision) => self.hash(guard, usual, revision, timeout),
             Query::LeaseTimeToLive(request) => self.time_to_live(usual, request, timeout),
             Query::Leases => {
-                let member = self.member.clone();
+                let backend = self.clone();
                 self.at_once(usual, timeout, move |reader| {
-                    guard.pass(reader, || Ok(Response::Leases(reader.leases(member.now()))))
+                    let mut list =
+                        guard.pass(reader, || Ok(reader.leases(backend.member.now())))?;
+                    reader.hide_leases(backend.caller(), &mut list)?;
+                    Ok(Response::Leases(list))
                 })
             }
             Query::Alarms => self.at_once(usual, timeout, move |reader| {
@@ -476,7 +479,7 @@ where
         match response {
             Ok(Ok(response)) => finish(&self.member, response),
             Ok(Err(cause)) => Err(cause.into()),
-            Err(Abandoned) => Err(self.member.stopped()),
+            Err(Abandoned) => Err(self.member.abandoned()),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Members and remote clients on the port of an axum service.
 
-mod connection;
+mod bodies;
+pub(crate) mod connection;
 mod listener;
+pub(crate) mod table;
 
 use std::future::IntoFuture as _;
 use std::net::SocketAddr;
@@ -24,6 +26,7 @@ use hyper_util::server::conn::auto::upgrade::downcast;
 use quorate_streams::{Socket, UPGRADE_PATH, UPGRADE_PROTOCOL};
 use quorate_supervisor::internal::StopDeadlines;
 use quorate_transport::tcp::TcpTransport;
+use quorate_types::ByteSize;
 use sha1_smol::Sha1;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
@@ -69,7 +72,9 @@ impl Node {
     ///
     /// The server leaves the member its [share](crate::descriptors::Share) of the file descriptors,
     /// and further connections wait. A new one that sends no complete header within 75 s is closed.
-    /// A full server closes it after 1 s, and connections that were unused for 15 s, too.
+    /// A full server closes it after 1 s, and connections that were unused for 15 s, too. A header
+    /// has at most 128 KiB. Idle connections and headers take at most an eighth of the
+    /// [memory budget](crate::Config::memory); beyond that, the longest idle ones are closed.
     ///
     /// The shutdown has three steps:
     ///
@@ -123,6 +128,7 @@ impl Node {
     fn entrance(&self) -> Entrance {
         let member = self.member().clone();
         let exposure = member.exposure;
+        let room = member.memory.pools.connection_room;
         let transport = move || match (&member.tcp, member.stop_error()) {
             (None, _) => {
                 Err((StatusCode::NOT_IMPLEMENTED, "the member is not configured with `over_tcp`\n"))
@@ -130,7 +136,7 @@ impl Node {
             (_, Some(_)) => Err((StatusCode::SERVICE_UNAVAILABLE, "the member has stopped\n")),
             (Some(tcp), None) => Ok(tcp.clone()),
         };
-        Entrance::new(move || (exposure, transport()))
+        Entrance::new(room, move || (exposure, transport()))
     }
 }
 
@@ -141,6 +147,8 @@ pub(crate) struct Entrance {
     /// Whether the application has added the route itself.
     is_explicit: bool,
     warning: Arc<Once>,
+    /// The memory for the headers and the idle connections of a server.
+    room: ByteSize,
 }
 
 /// With the transport that takes connections now.
@@ -149,8 +157,11 @@ type EntranceState = (RouteExposure, Result<Arc<TcpTransport>, HttpRefusal>);
 type HttpRefusal = (StatusCode, &'static str);
 
 impl Entrance {
-    pub(crate) fn new(look: impl Fn() -> EntranceState + Send + Sync + 'static) -> Self {
-        Self { look: Arc::new(look), is_explicit: false, warning: Arc::new(Once::new()) }
+    pub(crate) fn new(
+        room: ByteSize,
+        look: impl Fn() -> EntranceState + Send + Sync + 'static,
+    ) -> Self {
+        Self { look: Arc::new(look), is_explicit: false, warning: Arc::new(Once::new()), room }
     }
 
     pub(crate) fn router<S: Clone + Send + Sync + 'static>(mut self) -> Router<S> {
@@ -198,12 +209,13 @@ pub(crate) async fn serve_with(
 ) -> Result<(), Error> {
     let _warned = entrance.open();
     let drain_time = deadlines.drain();
+    let room = entrance.room;
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
     let (stop, stopped) = oneshot::channel::<()>();
     let app = with_member(routes, entrance, &draining);
     let app = app.into_make_service_with_connect_info::<HttpCaller>();
-    let listener = LimitedListener::new(listener, DEVICES.get().is_none().then(Share::now));
+    let listener = LimitedListener::new(listener, DEVICES.get().is_none().then(Share::now), room);
     let server = axum::serve(listener, app).with_graceful_shutdown(async {
         let _dropped = stopped.await;
     });
@@ -240,7 +252,7 @@ async fn watch_connection(
     if let Some(address) = caller.address {
         request.extensions_mut().insert(ConnectInfo(address));
     }
-    caller.connection.run(request, next).await
+    caller.connection.run(request, |request| next.run(request)).await
 }
 
 /// Runs a handler of the application, unless the shutdown has begun.

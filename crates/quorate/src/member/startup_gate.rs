@@ -1,5 +1,6 @@
 //! Holds the requests of a member that has just started, until the keys are deleted that have
 //! expired while no member ran. Otherwise the first callers would see a code that is long invalid.
+//! After a loss they also wait until the revision has jumped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

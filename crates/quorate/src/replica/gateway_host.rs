@@ -9,6 +9,7 @@ pub(crate) mod remote_read;
 pub(crate) mod serving_member;
 
 use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -18,7 +19,7 @@ use prost::Message;
 use quorate_kv_api::{Caller, Command, Credentials, KvError, Login, Secret};
 use quorate_mvcc::AuthState;
 use quorate_supervisor::{Readiness, WaitCause};
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::{ByteSize, ClusterId, MemberId};
 
 use self::remote_read::RemoteReadTurn;
 use self::serving_member::ServingMember;
@@ -52,12 +53,13 @@ pub(crate) struct GatewayState {
     number: u64,
     election_timeout: Duration,
     /// For the time without a member.
-    pools: MemoryPools,
+    pub(super) pools: MemoryPools,
     /// Its own logins and the tokens in use, which the next member may lack.
     tokens: TokenStore,
     users: Mutex<AuthState>,
     cluster: OnceLock<ClusterId>,
     pub(super) peer_pages: OnceLock<PeerPages>,
+    pub(super) serves_v2: AtomicBool,
 }
 
 impl GatewayState {
@@ -71,6 +73,7 @@ impl GatewayState {
             users: Mutex::default(),
             cluster: OnceLock::new(),
             peer_pages: OnceLock::new(),
+            serves_v2: AtomicBool::new(false),
         }
     }
 }
@@ -194,6 +197,20 @@ impl GatewayHost {
                 shared.state.lock().operator.iter().for_each(|it| it.serve_peer_pages(pages));
             }
         }
+    }
+
+    /// Notes that a gateway offers the v2 API, whose guests may then be a problem.
+    pub fn note_v2(&self) {
+        let flag = match &self.0 {
+            HostKind::Member(operator) => &operator.member.inquiries.serves_v2,
+            HostKind::Replica(shared) => &shared.gateway.serves_v2,
+        };
+        flag.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the memory for the headers and the idle connections of one server.
+    pub fn connection_room(&self) -> ByteSize {
+        self.pools().0.connection_room
     }
 
     /// Returns an account for a request that is being received.

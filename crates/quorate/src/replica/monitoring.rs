@@ -193,7 +193,10 @@ impl Shared {
         let mut problems = Vec::new();
         match (&state.outcome, &state.readiness) {
             (Some(Err(Error::Stopped(cause))), _) => problems.push(Problem::Stopped(cause.clone())),
-            (Some(_), _) => problems.push(Problem::Stopped(StopCause::Closed)),
+            (Some(Err(error)), _) => {
+                problems.push(Problem::Stopped(StopCause::Client { detail: error.to_string() }));
+            }
+            (Some(Ok(())), _) => problems.push(Problem::Stopped(StopCause::Closed)),
             (None, Readiness::Waiting(cause)) => {
                 problems.push(Problem::of_wait(cause));
                 let lacks_leader = matches!(cause, WaitCause::NoQuorum { .. });

@@ -6,6 +6,7 @@ mod backups;
 mod faults;
 #[cfg_attr(not(feature = "durable"), path = "process/without_folder.rs")]
 mod folder;
+mod health;
 mod host;
 mod job;
 mod lister;
@@ -47,9 +48,8 @@ use crate::config::{Config, Data, Network};
 use crate::error::{Error, OpenError, RemoteError, StartError, StopCause};
 use crate::ids::draw_number;
 use crate::member::audit_log::AuditLog;
+use crate::member::monitoring::problems::Problem;
 use crate::member::monitoring::problems::log::ProblemLog;
-use crate::member::monitoring::problems::{Problem, ReplicaHealth};
-use crate::member::node::Node;
 use crate::member::operator::Operator;
 use crate::replica::archived::SavedRevision;
 use crate::replica::gateway_host::GatewayState;
@@ -364,7 +364,8 @@ impl Runner {
             let stop = state.stop;
             let has_signal = state.deadline.is_some();
             let listing = state.listing.take();
-            let moved = state.location.clone().filter(|now| *now != location && stop.is_none());
+            let may_move = stop.is_none() && !supervisor.is_announcing_continuation(clock.now());
+            let moved = state.location.clone().filter(|now| *now != location && may_move);
             supervisor.set_source_failure(state.source_failure.clone());
             drop(state);
             if let Some(moved) = moved {
@@ -391,6 +392,7 @@ impl Runner {
             if supervisor.note_work(clock.has_work(), has_signal, clock.now()) {
                 clock.stop_work(clock.now());
             }
+            supervisor.set_creation_objection(self.objection_to_creation(&host, &supervisor));
             let output = supervisor.step(clock.now(), &mut host);
             shared.follow_archive(&mut supervisor);
             let is_open = supervisor.note().generation.is_open();
@@ -405,18 +407,39 @@ impl Runner {
             self.stop_if_client_has_failed();
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
-            host.look_at_folder();
+            self.look_for_problems(&mut host, &supervisor);
             self.inform_member(&host, &supervisor, &readiness);
             shared.set_readiness(readiness);
             self.log_problems(&host);
             self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
             shared.pause();
         };
+        self.finish(&mut host, &supervisor, is_killed, failure)
+    }
+
+    /// Ends the work of the host, and returns the outcome of the replica.
+    fn finish(
+        &self,
+        host: &mut ProcessHost,
+        supervisor: &Supervisor,
+        is_killed: bool,
+        failure: Option<Error>,
+    ) -> Result<(), Error> {
+        let shared = &self.shared;
         if supervisor.note().is_restoring {
             host.end_restore(shared.time_to_drain());
         }
-        let closed = end_member(&mut host, is_killed, &shared);
-        failure.or(shared.switch.failure()).map_or(closed, Err)
+        host.end_conversion();
+        let closed = end_member(host, is_killed, shared);
+        if let Some(error) = failure.or(shared.switch.failure()) {
+            return Err(error);
+        }
+        match supervisor.folder_fault() {
+            Some(detail) if !is_killed => {
+                Err(Error::Stopped(StopCause::Folder { detail: detail.to_owned() }))
+            }
+            _ => closed,
+        }
     }
 
     fn stop_if_client_has_failed(&self) {
@@ -427,44 +450,6 @@ impl Runner {
             let hands_over = shared.is_without_volume;
             shared.order(if hands_over { StopMode::HandOver } else { StopMode::Close });
         }
-    }
-
-    fn log_problems(&mut self, host: &ProcessHost) {
-        let member = host.node.as_ref().map(|node| &**node.member());
-        self.problem_log.look(member, || self.shared.problems(), self.shared.client.now());
-    }
-
-    /// Gives the member what it shows of its replica to the console and in its metrics.
-    fn inform_member(
-        &mut self,
-        host: &ProcessHost,
-        supervisor: &Supervisor,
-        readiness: &Readiness,
-    ) {
-        let Some(node) = &host.node else { return };
-        let inquiries = &node.member().inquiries;
-        *inquiries.outlook.lock() = Some(supervisor.outlook(readiness, self.shared.client.now()));
-        let mut health = self.look_at_backups(supervisor, node);
-        health.problems.extend_from_slice(&self.shared.state.lock().folder_problems);
-        *inquiries.health.lock() = health;
-    }
-
-    /// Writes the backups that are due, and returns how they and the archive are.
-    fn look_at_backups(&mut self, supervisor: &Supervisor, node: &Node) -> ReplicaHealth {
-        let now = self.shared.client.now();
-        let age = supervisor.archive_age_at_leader(now);
-        let mut health = ReplicaHealth { archive_age: age, ..ReplicaHealth::default() };
-        if let Some(cause) = supervisor.archive_problem(now) {
-            health.problems.push(Problem::ArchiveBehind { age, cause });
-        } else if let Some(cause) = supervisor.rotation_fault_at_leader(now) {
-            health.problems.push(Problem::ArchiveGrows { cause });
-        }
-        if let Some(backups) = &mut self.backups {
-            backups.look(&self.config, node, supervisor.has_created());
-            health.backup_age = backups.age();
-            health.problems.extend(backups.problems());
-        }
-        health
     }
 
     /// Returns the address of the replica; `None` if it is stopped before that is known.

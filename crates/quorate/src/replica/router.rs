@@ -163,7 +163,7 @@ impl Replica {
     fn entrance(&self) -> Entrance {
         let shared = self.0.0.clone();
         let closed = (StatusCode::SERVICE_UNAVAILABLE, "the replica takes no connections now\n");
-        Entrance::new(move || {
+        Entrance::new(shared.gateway.pools.connection_room, move || {
             let state = shared.state.lock();
             (state.exposure, state.tcp.clone().ok_or(closed))
         })

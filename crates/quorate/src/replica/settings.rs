@@ -41,6 +41,8 @@ pub struct Replicas {
     pub(crate) ends_archive: bool,
     pub(crate) is_without_volumes: bool,
     pub(crate) grace_period: Duration,
+    /// Whether the program `member` lacks a secret, certificates and the flag for plain text.
+    pub(crate) has_unchosen_plain_text: bool,
 }
 
 impl Replicas {
@@ -178,7 +180,8 @@ impl Replicas {
     }
 
     /// Lets the leader's replica write a verified backup into `folder` at an `interval` of at least
-    /// a second, and keep the last `count` of its data. Default: no backups.
+    /// a second, and keep the last `count` of its data. Replicas without data do not start empty
+    /// beside a backup, but wait for a restore or an order. Default: no backups.
     pub fn backups(mut self, folder: impl Into<PathBuf>, interval: Duration, count: usize) -> Self {
         self.backups = Some(Archive::new_folder(folder.into()).interval(interval).keep(count));
         self
@@ -232,6 +235,14 @@ impl Replicas {
         self
     }
 
+    /// Lets the replicas join a cluster, but create none, and report a problem. For the program
+    /// `member`; applications must not use it.
+    #[doc(hidden)]
+    pub fn with_unchosen_plain_text(mut self) -> Self {
+        self.has_unchosen_plain_text = true;
+        self
+    }
+
     /// Returns what the supervisor needs of the archive.
     pub(crate) fn archive_settings(&self) -> Option<ArchiveSettings> {
         let archive = self.archive.as_ref()?;
@@ -257,6 +268,7 @@ impl Replicas {
             ends_archive: false,
             is_without_volumes: false,
             grace_period: Duration::from_secs(30),
+            has_unchosen_plain_text: false,
         }
     }
 
@@ -347,7 +359,6 @@ impl Replicas {
             *config = config.clone().keep_history(HISTORY_TIME, size);
             config.is_history_default = true;
         }
-        config.compact_when_full.get_or_insert(true);
         config.voter_missing_after = self.wish.replace_after;
         config.former_heap = Some(Arc::default());
         if let Network::Tcp(security) = &config.network {
@@ -363,10 +374,24 @@ impl Replicas {
         }
         let own = config.remote_clients.as_ref().map(RemoteClients::credentials);
         self.credentials = own.and_then(|own| self.credentials.take().or(own));
+        config.replica_user = self.credentials.as_ref().and_then(user_of);
         if self.credentials.is_none() {
             self.wish.standbys = Limits::MEMBERS_MAX;
         }
     }
+}
+
+/// Returns the user as which a replica without data acts.
+fn user_of(credentials: &ClientCredentials) -> Option<String> {
+    if let Some(user) = credentials.login_user() {
+        return Some(user.to_owned());
+    }
+    #[cfg(feature = "tls-no-provider")]
+    if let Some(pem) = credentials.certificate_text() {
+        let own = quorate_pki::read_bundle(&pem).into_iter().next()?;
+        return quorate_pki::Certificate::parse(&own).ok()?.common_name().map(str::to_owned);
+    }
+    None
 }
 
 fn validate_archive(archive: &Archive) -> Result<(), ConfigError> {
@@ -392,19 +417,3 @@ pub(crate) fn unusable(error: ArchiveError) -> ConfigError {
 /// The history that replicas keep unless the configuration says otherwise.
 const HISTORY_TIME: Duration = Duration::from_hours(1);
 const HISTORY_SIZE: ByteSize = ByteSize::mib(128);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_history_gives_way_unless_the_configuration_forbids_it() {
-        let compacts = |mut config: Config| {
-            Replicas::list(["127.0.0.1:1"]).complete(&mut config);
-            config.compact_when_full
-        };
-        assert_eq!(Config::new("data").compact_when_full, None, "a node does not compact");
-        assert_eq!(compacts(Config::new("data")), Some(true));
-        assert_eq!(compacts(Config::new("data").compact_when_full(false)), Some(false));
-    }
-}

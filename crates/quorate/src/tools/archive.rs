@@ -4,18 +4,23 @@
 pub(crate) mod entries;
 mod loaded;
 mod replay;
+mod time_search;
 
 use std::io::{self, ErrorKind, Read};
+use std::sync::Arc;
+use std::time::SystemTime;
 
 use prost::Message as _;
 use quorate_archive::{ArchiveError, BackupName, OpenArchive, RestorePlan};
-use quorate_mvcc::{NewCluster, StagedSnapshot};
-use quorate_supervisor::internal::{Continuation, Damage, Inheritance};
+use quorate_mvcc::{NewCluster, StagedSnapshot, Store, TABLES};
+use quorate_storage::memory::MemoryEngine;
+use quorate_supervisor::internal::{Damage, Inheritance};
 use quorate_types::ClusterId;
 
 use self::loaded::{LoadedState, SuccessionRecord};
 pub use self::replay::ReplayEnd;
 use self::replay::{Replay, ReplayTrace};
+use self::time_search::TimeSearch;
 use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::config::identity::Predecessor;
@@ -23,8 +28,9 @@ use crate::data::OpenData;
 use crate::tools::backup::file::Head;
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::restoring::{check, difference};
-use crate::tools::backup::{BackupError, BackupInfo, RestoreOptions};
-use crate::tools::successor;
+use crate::tools::backup::writing::write_stopped;
+use crate::tools::backup::{BackupError, BackupInfo, Options, RestoreOptions};
+use crate::tools::successor::{self, Succession};
 
 /// Why the data of an archive cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +43,9 @@ pub enum RestoreError {
     /// The segments do not lead from the backup to the end of the plan.
     #[error("the log after {backup} ends at revision {reached} of {wanted}: {cause}")]
     BrokenLog { backup: BackupName, reached: i64, wanted: i64, cause: String },
+    /// The state at the point that was asked for is not known. `time` has seconds since 1970.
+    #[error("the archive does not reach that point, and ends before it at revision {revision}")]
+    NotReached { revision: i64, time: u64, obstacle: Option<String> },
 }
 
 /// A plan in an archive.
@@ -49,16 +58,6 @@ pub struct PlanReader<'a> {
     pub end: ReplayEnd,
     /// It is asked now and then whether the work is still needed.
     pub go_on: &'a dyn Fn() -> io::Result<()>,
-}
-
-/// The new cluster that a restore makes.
-pub(crate) struct Succession {
-    pub(crate) cluster: Cluster,
-    pub(crate) how: Continuation,
-    /// What is added to the revision, beside the gap after a loss.
-    pub(crate) bump_revision: u64,
-    /// Whether times to live go on from the moment of the data, as after a restore by hand.
-    pub(crate) ignores_downtime: bool,
 }
 
 /// The result of a restore.
@@ -77,6 +76,7 @@ impl RestoreError {
     pub(crate) fn damage(&self) -> Option<Damage> {
         let is_damaged = match self {
             Self::BrokenLog { .. } => return Some(Damage::Log),
+            Self::NotReached { .. } => false,
             Self::Archive(error) => matches!(error, ArchiveError::Damaged { .. }),
             Self::Backup(error) => is_damage(error),
         };
@@ -107,22 +107,33 @@ impl PlanReader<'_> {
         options: RestoreOptions,
     ) -> Result<Restored, RestoreError> {
         check(config).map_err(BackupError::from)?;
-        let cluster = config.described_cluster();
-        let succession = Succession {
-            cluster,
-            how: Continuation::default(),
-            bump_revision: options.bump_revision,
-            ignores_downtime: !options.counts_elapsed_time,
-        };
-        self.restore_as(config, succession)
+        self.restore_as(config, config.described_cluster(), options.succession())
+    }
+
+    /// Returns where a restore ends to have the state at a time of day, which must follow the
+    /// backup. That is the revision that the cluster has named for this time.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`].
+    pub fn end_at(&self, time: SystemTime) -> Result<ReplayEnd, RestoreError> {
+        let applied = self.open_backup()?.head().applied;
+        let search = TimeSearch::new(time, &self.plan.backup);
+        let (_, trace) = Replay::new(self, applied, None).searching(search).run()?;
+        let search = trace.search.as_ref().expect("the replay has searched");
+        search.end(&self.archive.catalog()?).ok_or_else(|| {
+            let revision = trace.parts.last().map_or(0, |part| part.revision);
+            RestoreError::NotReached { revision, time: search.saved_at(), obstacle: trace.obstacle }
+        })
     }
 
     pub(crate) fn restore_as(
         &self,
         config: &Config,
+        cluster: Cluster,
         succession: Succession,
     ) -> Result<Restored, RestoreError> {
-        restore(self.open_backup()?, Some(self), config, succession)
+        restore(self.open_backup()?, Some(self), config, (cluster, succession))
     }
 
     fn open_backup(&self) -> Result<BackupReader<impl Read>, RestoreError> {
@@ -142,21 +153,20 @@ impl std::fmt::Debug for PlanReader<'_> {
 ///
 /// The sessions and the members must be those of the former cluster during the replay, or its
 /// entries would have other effects.
-pub(crate) fn restore(
+fn restore(
     file: BackupReader<impl Read>,
     log: Option<&PlanReader<'_>>,
     config: &Config,
-    Succession { cluster, how, bump_revision, ignores_downtime }: Succession,
+    (cluster, succession): (Cluster, Succession),
 ) -> Result<Restored, RestoreError> {
-    let identity_at = |head: &Head, bump_revision: u64| {
-        // A restore by hand is open at once. Only there can the members have different options.
-        let counts_elapsed_time = !ignores_downtime && how.generation.is_open();
-        let difference = difference(head, RestoreOptions { bump_revision, counts_elapsed_time });
+    let how = succession.how;
+    let identity_at = |head: &Head| {
+        let difference = difference(head, &succession);
         let identity = successor::identity(&config.name, cluster.clone(), &difference);
         identity.expect("a valid cluster has this member")
     };
     let mut head = *file.head();
-    let preliminary = identity_at(&head, 0);
+    let preliminary = identity_at(&head);
     let member = preliminary.member_id;
     let mut data = OpenData::begin_restore(config, preliminary).map_err(BackupError::from)?;
     let mut staged = StagedSnapshot::begin(&data.engine).map_err(BackupError::Store)?;
@@ -172,10 +182,15 @@ pub(crate) fn restore(
     if let Some(last) = trace.last {
         (head.cluster_id, head.made_at) = (ClusterId::new(last.cluster), last.time);
     }
+    if let Some(PlanReader { end: ReplayEnd::Revision(wanted), .. }) = log
+        && head.revision < *wanted
+    {
+        let Head { revision, made_at: time, .. } = head;
+        return Err(RestoreError::NotReached { revision, time, obstacle: trace.obstacle });
+    }
 
-    let bump = how.revision_gap(head.revision) + bump_revision;
-    let identity = identity_at(&head, bump);
-    let successor = NewCluster { ignores_downtime, ..successor::new_cluster(&identity, bump) };
+    let identity = identity_at(&head);
+    let successor = succession.new_cluster(&identity, head.revision);
     let record = SuccessionRecord::new(successor, how.generation);
     let inheritance = log.map(|log| Inheritance {
         cluster: identity.cluster_id.get(),
@@ -191,6 +206,18 @@ pub(crate) fn restore(
     data.folder.give_to(identity, data.data_id).map_err(BackupError::from)?;
     data.folder.seal(None).map_err(BackupError::from)?;
     Ok(Restored { info: head.info(size), obstacle: trace.obstacle, inheritance })
+}
+
+/// Creates the data of a new cluster that has no keys.
+pub(crate) fn restore_empty(
+    config: &Config,
+    cluster: Cluster,
+    succession: Succession,
+) -> Result<(), RestoreError> {
+    let store = Store::open(Arc::new(MemoryEngine::new(TABLES))).map_err(BackupError::Store)?;
+    let mut file = Vec::new();
+    write_stopped(&store.reader(), BackupInfo::UNKNOWN_CLUSTER, &mut file, Options::new())?;
+    restore(BackupReader::begin(&file[..])?, None, config, (cluster, succession)).map(drop)
 }
 
 /// Reads the header of a backup, which must be that of the name.

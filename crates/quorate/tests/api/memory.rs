@@ -33,6 +33,7 @@ mod job_groups;
 mod jobs;
 mod large_transactions;
 mod late;
+mod lease_owners;
 mod live_config;
 mod locks;
 mod long_commands;
@@ -73,9 +74,14 @@ use std::time::{Duration, Instant};
 use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node};
 
+/// Returns the settings of a member that keeps the alarms which a test raises.
+fn with_operator() -> Config {
+    Config::in_memory(&MemoryData::new()).compact_when_full(false)
+}
+
 /// Opens a single member.
 fn open() -> Node {
-    Node::open(Config::in_memory(&MemoryData::new())).expect(OPENED)
+    Node::open(with_operator()).expect(OPENED)
 }
 
 /// Opens three members of one cluster.
@@ -88,7 +94,7 @@ fn open_three_with(election_timeout: Duration) -> (Hub, [Node; 3]) {
     let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("test", names);
     let nodes = names.map(|name| {
-        let config = Config::in_memory(&MemoryData::new()).named(name);
+        let config = with_operator().named(name);
         let config = config
             .cluster(cluster.clone())
             .in_process(&hub)

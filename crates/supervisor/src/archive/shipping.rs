@@ -57,6 +57,8 @@ pub(crate) struct ShippingFacts<'a> {
     /// The last entry that the member has applied.
     pub(crate) applied: u64,
     pub(crate) last_write: u64,
+    /// Without this entry, a restore to a time cannot place the last writes.
+    pub(crate) last_mark: u64,
     /// The bytes of the writes since the last shipment began.
     pub(crate) unshipped_size: u64,
     /// The last entry that has changed the members or the generation.
@@ -83,7 +85,8 @@ impl ShippingFacts<'_> {
         if last.last() < self.last_write && self.unshipped_size >= SEGMENT_SIZE.bytes() {
             return Some(Duration::ZERO);
         }
-        if last.last() < self.last_write || last.last() + UPKEEP_ENTRIES_MAX < self.applied {
+        let last_wanted = self.last_write.max(self.last_mark);
+        if last.last() < last_wanted || last.last() + UPKEEP_ENTRIES_MAX < self.applied {
             return Some(WRITES_INTERVAL);
         }
         let for_lease = self.lease.map_or(Duration::MAX, |lease| lease / RENEWALS_PER_LEASE);
@@ -203,6 +206,7 @@ mod tests {
             ("own 3 log=aaa", "", Some(60)),
             ("own 3 log=aaa", "write", Some(1)),
             ("own 3 log=aaa", "write burst", Some(0)),
+            ("own 3 log=aaa", "mark", Some(1)),
             ("own 3 log=aaa", "renewals", Some(1)),
             ("own 3 log=aaa", "member", Some(0)),
             ("own 3 log=aaa", "backup", Some(0)),
@@ -219,6 +223,7 @@ mod tests {
                 has_new_backup: words.contains("backup"),
                 applied: index_if("renewals", 20_000),
                 last_write: index_if("write", 4),
+                last_mark: index_if("mark", 4),
                 unshipped_size: index_if("burst", 2 << 20),
                 last_change: index_if("member", 4),
                 lease: words.contains("lease").then_some(Duration::from_secs(30)),

@@ -5,7 +5,7 @@ use quorate_kv_api::generation::{Generation, LOST_REVISIONS_MAX, Phase};
 
 use super::ownership::opened_by;
 
-/// How a new cluster continues an archive. The default is for one without.
+/// How a new cluster continues earlier data. By default it has all their writes, and no archive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Continuation {
     /// The generation in which it begins.
@@ -52,6 +52,11 @@ pub(crate) fn reaches_all_saved(catalog: &Catalog, plan: Option<RestorePlan>) ->
 }
 
 impl Continuation {
+    /// Continues data that may lack writes, without an archive.
+    pub fn after_loss() -> Self {
+        Self { generation: Generation::default(), lost_after: Some(0) }
+    }
+
     /// Continues an archive that has all writes of its last generation.
     ///
     /// The cluster begins frozen, so it takes no write before it has claimed the next generation.
@@ -80,7 +85,7 @@ impl Continuation {
         how
     }
 
-    /// Returns whether the last generation has had no orderly end.
+    /// Returns whether the former cluster may have acknowledged writes that the new one lacks.
     pub fn gives_up_writes(&self) -> bool {
         self.lost_after.is_some()
     }

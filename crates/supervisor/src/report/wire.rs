@@ -104,6 +104,8 @@ struct ReportMessage {
     archive_id: u32,
     #[prost(uint32, tag = "46")]
     lease_seconds: u32,
+    #[prost(int64, tag = "47")]
+    continued_revision: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -174,6 +176,7 @@ fn message_of(report: Report, verdict: Option<Verdict>) -> ReportMessage {
         zone: report.zone,
         cluster: report.cluster,
         predecessors: report.predecessors,
+        continued_revision: report.continued_revision,
         member: report.member,
         term: report.term,
         index: report.index,
@@ -213,6 +216,7 @@ fn report_of(message: ReportMessage) -> Report {
         zone: message.zone,
         cluster: message.cluster,
         predecessors: message.predecessors,
+        continued_revision: message.continued_revision,
         member: message.member,
         term: message.term,
         index: message.index,

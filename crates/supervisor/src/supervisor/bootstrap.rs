@@ -40,6 +40,14 @@ impl Supervisor {
                 _ => WaitCause::CreationForbidden,
             };
         }
+        // Its advice is wrong while a replica with data may yet respond.
+        if let Some(cause) = self.creation_objection.clone()
+            && self.note.pact.is_empty()
+            && self.possible_pact(step.now).is_ok()
+        {
+            self.leave_foreign_pact(step);
+            return cause;
+        }
         let progress = if self.note.pact.is_empty() {
             self.enter_pact(step)
         } else {
@@ -214,7 +222,6 @@ impl Supervisor {
         let new = NewMember::OfPact { name: own.name.clone(), pact: pact.clone() };
         let Some(member) = step.host.identify(&new) else { return false };
         info!(cluster = %member.cluster, "creating the cluster");
-        self.has_created = true;
         self.open_member(member, Some(&new), step);
         true
     }

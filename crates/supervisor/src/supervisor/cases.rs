@@ -21,8 +21,8 @@ use crate::archive::shipping::{Shipment, ShipmentResult};
 use crate::archive::start::Continuation;
 use crate::deadlines::StopDeadlines;
 use crate::host::{
-    ArchiveFault, ArchiveOutcome, ArchiveTask, ConsensusView, DataFault, HealthView, MemberView,
-    MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
+    ArchiveFault, ArchiveOutcome, ArchiveTask, AsideKind, ConsensusView, DataFault, HealthView,
+    MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
 };
 use crate::listing::Listing;
 use crate::mailbox::{Arrivals, AskFailure, Mailbox, Publication};
@@ -45,6 +45,8 @@ pub(super) struct TestHost {
     has_leader: bool,
     /// Whether the operator's order to continue lies in its folder.
     pub(super) has_order: bool,
+    /// Whether a conversion goes on.
+    pub(super) is_converting: bool,
     /// The archive that the settings of `b` name.
     pub(super) leader_archive_id: u32,
     has_data: bool,
@@ -236,6 +238,7 @@ impl ReplicaHost for TestHost {
             revision: 100,
             written_size: 0,
             last_write: last.get(),
+            last_mark: 0,
             voters: None,
             consensus: ConsensusView {
                 term,
@@ -267,9 +270,10 @@ impl ReplicaHost for TestHost {
 
     fn close(&mut self) {}
 
-    fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
+    fn put_aside(&mut self, kind: AsideKind) -> Result<(), String> {
         self.has_data = false;
-        self.actions.push(if is_kept { "keep aside" } else { "put aside" }.to_owned());
+        let action = if kind == AsideKind::Replaceable { "put aside" } else { "keep aside" };
+        self.actions.push(action.to_owned());
         Ok(())
     }
 
@@ -281,9 +285,12 @@ impl ReplicaHost for TestHost {
         std::mem::take(&mut self.has_order)
     }
 
-    fn force_new_cluster(&mut self, _: Continuation) -> Result<(), String> {
+    fn begin_conversion(&mut self, _: Continuation, _: bool) {
         self.actions.push("continue".to_owned());
-        Ok(())
+    }
+
+    fn take_conversion_result(&mut self) -> Option<Result<(), String>> {
+        (!self.is_converting).then_some(Ok(()))
     }
 
     fn begin_archive_task(&mut self, task: ArchiveTask, _: u64) {

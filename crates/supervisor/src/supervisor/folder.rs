@@ -17,6 +17,10 @@ impl Supervisor {
     /// than a leader.
     pub(super) fn tend_folder(&mut self, step: &mut Step<'_>) -> Option<WaitCause> {
         self.archive.is_offering = false;
+        if self.is_continuing() {
+            self.follow_continuation(step);
+            return Some(WaitCause::Joining);
+        }
         if self.archive.is_restoring() {
             return Some(self.follow_restore(step));
         }
@@ -32,7 +36,7 @@ impl Supervisor {
         // The order is checked against what the others say, so it waits for their reports.
         if step.now >= self.awake_since + self.election_time() && step.host.take_order() {
             self.continue_from_here(step);
-            return None;
+            return self.is_continuing().then_some(WaitCause::Joining);
         }
         self.leave_ended_generation(step);
         self.follow_successor_cluster(step);

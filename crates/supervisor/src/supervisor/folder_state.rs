@@ -10,6 +10,7 @@ use tracing::warn;
 use super::forks::Lineages;
 use super::leading::Leadership;
 use super::{Step, Supervisor};
+use crate::host::AsideKind;
 use crate::mailbox::Publication;
 use crate::note::ReplicaNote;
 use crate::report::{DataState, MemberActivity};
@@ -57,7 +58,7 @@ pub(super) enum CatchUp {
     Current(Instant),
 }
 
-/// Why data leave the folder. Only those to keep are never deleted.
+/// Why data leave the folder. Only those to keep and spare ones are never deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Disposal {
     /// Their log is empty.
@@ -68,8 +69,20 @@ pub(super) enum Disposal {
     Damaged,
     /// The archive has all their writes, or a cluster that has continued from it.
     Archived,
+    /// Their cluster has ended, and no write is known that only they have.
+    Spare,
     /// They may have acknowledged writes that exist nowhere else.
     Keep,
+}
+
+impl Disposal {
+    fn kind(self) -> AsideKind {
+        match self {
+            Self::Spare => AsideKind::Kept,
+            Self::Keep => AsideKind::Unique,
+            _ => AsideKind::Replaceable,
+        }
+    }
 }
 
 impl FolderState {
@@ -158,13 +171,13 @@ impl Supervisor {
             }
             Disposal::Damaged => is_rejected && self.own.tip.is_none(),
             Disposal::Archived => self.disposal_after_end(step.now) == Some(disposal),
-            Disposal::Keep => true,
+            Disposal::Spare | Disposal::Keep => true,
         };
         assert!(is_sound, "data are put aside as {disposal:?}: {:?}", self.own);
         if self.state.is_running() {
             self.change_state(FolderState::Closed, step);
         }
-        if let Err(cause) = step.host.put_aside(disposal == Disposal::Keep) {
+        if let Err(cause) = step.host.put_aside(disposal.kind()) {
             self.note_folder_fault(cause, step.now);
             return false;
         }
@@ -178,6 +191,7 @@ impl Supervisor {
         let note = ReplicaNote {
             cluster: self.note.cluster,
             predecessors: self.note.predecessors.clone(),
+            continued_revision: self.note.continued_revision,
             generation: self.note.generation,
             ..ReplicaNote::default()
         };

@@ -168,7 +168,8 @@ impl Supervisor {
         let cause = conflict.map(|conflict| conflict.to_string());
         let last = self.own.index;
         let is_prefix = self.relation_to_leader(step.now) == Some(Relation::Prefix);
-        if self.put_aside(Disposal::Keep, step) && !is_prefix {
+        let disposal = if is_prefix { Disposal::Spare } else { Disposal::Keep };
+        if self.put_aside(disposal, step) && !is_prefix {
             error!(cause, last, "kept data may have acknowledged writes that the cluster lacks");
         }
     }
@@ -182,6 +183,11 @@ impl Supervisor {
             .reports(CONTINUED_WITHIN, now)
             .filter(|other| other.predecessors.contains(&self.own.cluster));
         diverged.chain(continuing).max_by_key(|other| other.recency())
+    }
+
+    /// Returns whether another replica is about to give up the writes of this cluster.
+    pub(super) fn hears_of_continuation(&self, now: Instant) -> bool {
+        self.directory.fresh(now).any(|other| other.predecessors.contains(&self.own.cluster))
     }
 
     /// Returns whether this replica or the last leader has found diverged data.

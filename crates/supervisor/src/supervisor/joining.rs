@@ -107,7 +107,9 @@ impl Supervisor {
         let Some(successor) = successor.cloned() else { return };
         if !self.own.is_empty() {
             warn!(replica = successor.name, "the cluster continues from other data");
-            if !self.put_aside(Disposal::Keep, step) {
+            let is_behind =
+                self.state.is_running() && self.archive.revision <= successor.continued_revision;
+            if !self.put_aside(if is_behind { Disposal::Spare } else { Disposal::Keep }, step) {
                 return;
             }
         }
@@ -121,6 +123,7 @@ impl Supervisor {
         let mut note = ReplicaNote {
             cluster: other.cluster,
             generation: other.generation,
+            continued_revision: other.continued_revision,
             ..ReplicaNote::default()
         };
         note.add_predecessors(other.predecessors.iter().copied());

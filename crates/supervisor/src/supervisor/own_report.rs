@@ -28,7 +28,7 @@ impl Supervisor {
         self.own.voters = self.wish(None).voters as u32;
         self.own.age_ms = now.saturating_since(self.launched).as_millis() as u64 + 1;
         self.own.stop = self.stop_progress(now);
-        self.own.restore = if self.note.is_restoring {
+        self.own.restore = if self.note.is_restoring || self.is_continuing() {
             RestoreStage::Running
         } else if self.archive.is_offering {
             RestoreStage::Offered
@@ -52,7 +52,9 @@ impl Supervisor {
             own.members.clone_from(&self.known.members);
         }
         own.is_witness = own.knows_cluster() && own.cluster == self.note.cluster;
-        own.predecessors.clone_from(&self.note.predecessors);
+        let note = self.continuation.note().unwrap_or(&self.note);
+        own.predecessors.clone_from(&note.predecessors);
+        own.continued_revision = note.continued_revision;
         own.pact.clone_from(&self.note.pact);
     }
 

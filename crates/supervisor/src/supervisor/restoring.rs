@@ -54,10 +54,8 @@ impl Supervisor {
     ///
     /// The archive claim decides between two restored clusters. This only saves the work of one.
     fn restores_first(&self, offered_since: Instant, has_backup: bool, now: Instant) -> bool {
-        let is_asked =
-            |address: &String| self.is_own(address) || self.directory.outcome(address).is_some();
-        let is_informed = self.is_listed() && self.first_addresses().iter().all(is_asked);
-        let wait = if has_backup && is_informed { OFFER_TIME } else { LISTED_WITHIN };
+        let wait =
+            if has_backup && self.has_asked_first_replicas() { OFFER_TIME } else { LISTED_WITHIN };
         let goes_first = |other: &Report| {
             let offers_earlier =
                 other.restore == RestoreStage::Offered && other.address < self.own.address;
@@ -117,7 +115,7 @@ impl Supervisor {
             return Some(Disposal::Archived);
         }
         if self.is_left_by_restorer(now) {
-            return Some(Disposal::Keep);
+            return Some(Disposal::Spare);
         }
         let trusts_backup = !self.own.has_usable_data() || self.archive.is_plan_verified();
         let has_ended =
@@ -188,7 +186,6 @@ impl Supervisor {
         if !self.record(ReplicaNote { is_restoring: true, ..ReplicaNote::default() }, step) {
             return;
         }
-        self.has_created = plan.is_none();
         match plan {
             Some(plan) => info!(backup = %plan.backup, plan.revision, "restoring from the archive"),
             None => info!("creating the cluster"),
@@ -218,7 +215,9 @@ impl Supervisor {
         if !self.settings.may_create {
             return Some(WaitCause::CreationForbidden);
         }
-        let missing = self.missing_for_creation()?;
+        let Some(missing) = self.missing_for_creation() else {
+            return self.creation_objection.clone();
+        };
         Some(self.refusal().unwrap_or(WaitCause::Bootstrap { missing: vec![missing] }))
     }
 
@@ -239,6 +238,12 @@ impl Supervisor {
             Some(Err(failure)) => Some(failure.text()),
             None => Some(format!("{address} has not responded")),
         })
+    }
+
+    pub(super) fn has_asked_first_replicas(&self) -> bool {
+        let is_asked =
+            |address: &String| self.is_own(address) || self.directory.outcome(address).is_some();
+        self.is_listed() && self.first_addresses().iter().all(is_asked)
     }
 
     pub(super) fn is_listed(&self) -> bool {

@@ -123,7 +123,11 @@ impl Supervisor {
     pub(super) fn is_disputed(&self, now: Instant) -> bool {
         // Old copies without a leader would still serve local reads.
         let is_set_back = !self.was_led_lately(now) && self.choice_after_set_back(now).is_some();
-        is_set_back || self.directory.dispute().is_some() || self.choice_for_own_side(now).is_some()
+        is_set_back
+            || self.directory.dispute().is_some()
+            || self.choice_for_own_side(now).is_some()
+            || self.is_continuing()
+            || self.hears_of_continuation(now)
     }
 
     /// Returns where requests go.
@@ -140,7 +144,8 @@ impl Supervisor {
             return RouteChoice::Remote(cluster, self.other_member_addresses());
         }
         // A write to a member that has yet to catch up would hold up all later ones on any route.
-        let awaits_others = self.settings.has_remote_access
+        // Nor could it be taken back if another replica turns out to continue from other data.
+        let awaits_others = (self.settings.has_remote_access || !self.has_asked_first_replicas())
             && matches!(self.stage, Stage::Starting)
             && !self.can_serve()
             && now < self.awake_since + self.settings.election_timeout;

@@ -96,6 +96,7 @@ impl Supervisor {
             has_new_backup: self.new_backup().is_some(),
             applied: view.consensus.applied.index.get(),
             last_write: view.last_write,
+            last_mark: view.last_mark,
             unshipped_size: view.written_size.saturating_sub(self.archive.shipping.written_size),
             last_change: view.changed.max(leadership.shipping.generation_changed()),
             lease,

@@ -51,6 +51,9 @@ impl Supervisor {
     /// Returns the result of the stop, once the replica may or must end.
     pub(super) fn stop_outcome(&self, now: Instant) -> Option<Result<(), String>> {
         let Stage::Stopping(departure) = self.stage else { return None };
+        if self.is_continuing() {
+            return None;
+        }
         let may_end = self.may_end(departure.since, now);
         if !self.own.has_reached(Milestone::GiveUp) {
             return (may_end && !self.is_saving_without_leader()).then_some(Ok(()));

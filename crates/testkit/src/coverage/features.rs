@@ -95,6 +95,7 @@ impl FeatureNames {
             | Command::MembersFound(_)
             | Command::MemberPublish(_)
             | Command::Generation(_)
+            | Command::Jump(_)
             | Command::Version(_)
             | Command::MarkTime(_)
             | Command::Tick(_)

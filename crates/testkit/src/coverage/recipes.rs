@@ -24,6 +24,7 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("auth::new", LOCAL),
     exempt("auth::with_cost", LOCAL),
     exempt("auth::matches", LOCAL),
+    exempt("auth::admit_v2_guests", "only the gateway has guests, and its tests call this"),
     exempt("known::current", OF_BACKENDS),
     exempt("lazy_request::steps", OF_BACKENDS),
     exempt("pending::observed_by", OF_BACKENDS),

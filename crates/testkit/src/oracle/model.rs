@@ -305,11 +305,11 @@ impl Model {
             Command::Renew(request) => self.renew(request).into(),
             Command::Job(request) => self.job(request).into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
-            Command::LeaseGrant(request) => self.lease_grant(request, id)?.into(),
-            Command::SessionGrant(request) => self.lease_grant(&request.as_lease(), id)?.into(),
-            Command::LeaseRevoke(request) => {
-                CommandResponse::LeaseRevoke(self.lease_revoke(request.id)?)
+            Command::LeaseGrant(request) => self.lease_grant(caller, request, id)?.into(),
+            Command::SessionGrant(request) => {
+                self.lease_grant(caller, &request.as_lease(), id)?.into()
             }
+            Command::LeaseRevoke(it) => CommandResponse::LeaseRevoke(self.lease_revoke(it.id)?),
             Command::LeaseKeepAlive(request) => {
                 CommandResponse::LeaseKeepAlive(self.lease_keep_alive(request.id))
             }
@@ -342,11 +342,12 @@ impl Model {
             Command::Withdraw(_) => {
                 return Err(KvError::Receipt(quorate_kv_api::receipts::ReceiptFault::Withdrawn));
             }
-            Command::ForgetClients(_) => CommandResponse::Header(ResponseHeader::at(self.revision)),
+            // No cluster of the model has had a loss, after which it would jump.
+            Command::ForgetClients(_) | Command::Jump(_) => self.with_header(|_| ()),
             Command::MarkTime(mark) => self.with_header(|model| model.mark_time(mark)),
             Command::SetLimits(request) => self.with_header(|model| model.set_limits(request)),
             Command::HoldHistory(request) => self.hold_history(request)?,
-            Command::Delivery(request) => self.delivery(request, id)?,
+            Command::Delivery(request) => self.delivery(caller, request, id)?,
             Command::ReleaseHistory(request) => {
                 self.with_header(|model| model.release_history(request.revision))
             }

@@ -70,6 +70,8 @@ proto_error! {
         7 => CorruptEntry { 1: detail },
         8 => Panic { 1: thread, 2: message },
         9 => NotHandedOver { 1: detail },
+        10 => Folder { 1: detail },
+        11 => Client { 1: detail },
     }
     StoreError {
         1 => Storage(1: cause),

@@ -59,6 +59,18 @@ pub enum StopCause {
         /// What was missing, for people.
         detail: String,
     },
+    /// A replica could not use its data folder at the time of its shutdown.
+    #[error("the replica cannot use its data folder: {detail}")]
+    Folder {
+        /// The cause, for people.
+        detail: String,
+    },
+    /// The client of a replica has ended for good, as it does when its history is lost.
+    #[error("the client of the replica has ended: {detail}")]
+    Client {
+        /// Its error, for people.
+        detail: String,
+    },
     /// A cause that only a later release knows. Applications must not match on it.
     #[doc(hidden)]
     #[error(transparent)]

@@ -110,7 +110,7 @@ fn check_backup_has_the_old_format(node: &Node) {
     node.backup(&mut saved).unwrap();
     let other = TempDir::new().unwrap();
     let config = one_member(other.path()).remove(0).engine(Engine::Checkpoint);
-    backup::restore(&saved[..], &config, &backup::Restore::default()).unwrap();
+    backup::restore(&saved[..], &config, &backup::Restore::default().keeping_revisions()).unwrap();
     let restored = Node::open(config.pretend_version(7)).unwrap();
     assert_eq!(restored.members().wait().unwrap().version, 7);
 }

@@ -311,7 +311,7 @@ fn a_running_cluster_adopts_only_an_empty_archive() {
 }
 
 #[test]
-fn the_last_replica_reports_the_loss_and_the_next_one_its_empty_start() {
+fn the_last_replica_reports_the_loss_and_the_next_one_waits_beside_its_backups() {
     let backups = tempdir().unwrap();
     let path = backups.path().to_owned();
     let second = Duration::from_secs(1);
@@ -319,15 +319,21 @@ fn the_last_replica_reports_the_loss_and_the_next_one_its_empty_start() {
         it.voters(1).without_volumes().grace_period(second).backups(&path, second, 2)
     });
     fleet.start(0);
+    let token = |fleet: &Fleet| fleet.client(0).put("k", "v").wait().unwrap().header.revision;
+    let lost = token(&fleet);
     eventually(|| files(backups.path(), ".backup"), |all| !all.is_empty());
     let stopped = fleet.replica(0).shutdown().wait();
     assert_matches!(stopped, Err(Error::Stopped(StopCause::NotHandedOver { .. })));
     fs::remove_dir_all(fleet.path(0)).unwrap();
     fleet.start(0);
-    eventually(
-        || problems(fleet.replica(0)),
-        |all| matches!(all[..], [Problem::StartedEmpty { .. }]),
+    fleet.await_cause(
+        0,
+        |cause| matches!(cause, WaitCause::Backups { found, .. } if found.contains(".backup")),
     );
+    assert!(fleet.replica(0).problems().iter().any(|it| it.name() == "needs_order"));
+    fs::write(fleet.path(0).join("CONTINUE"), "").unwrap();
+    fleet.await_roles([1, 0, 0]);
+    assert!(token(&fleet) > lost);
 }
 
 #[test]

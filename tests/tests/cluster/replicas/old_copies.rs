@@ -7,7 +7,7 @@ use quorate::Error;
 use quorate::error::RemoteError;
 use quorate::replicas::WaitCause;
 
-use super::fleet::{Fleet, WAIT_MAX};
+use super::fleet::{Fleet, WAIT_MAX, eventually};
 
 /// Returns a fleet in which only the stand-by 1 has the key `new`, which the client 2 has written.
 /// The voter 0 has an old copy, and has written `later` after further starts.
@@ -71,7 +71,12 @@ fn the_operator_returns_to_the_newer_data() {
     fs::write(fleet.path(1).join("CONTINUE"), "").unwrap();
     restart_after_loss(&mut fleet, 0);
     check_keys(&fleet, [true, true, false]);
-    assert!(fleet.path(0).join("kept-1/log").exists());
+    let kept = fleet.path(0).join("kept-1");
+    assert!(kept.join("log").exists());
+    let has_problem = || fleet.replica(0).problems().iter().any(|it| it.name() == "writes_aside");
+    eventually(has_problem, |has| *has);
+    fs::remove_dir_all(kept).unwrap();
+    eventually(has_problem, |has| !has);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use quorate::migration::{Import, ImportOptions};
 use quorate::{ClusterId, Config};
 
-use super::download;
 use super::replica::{DIFFERENT, Replica, is_overtaken};
+use super::{download, left_behind};
 use crate::arguments;
 use crate::failure::Failure;
 use crate::remote::{Remote, StopReason};
@@ -49,7 +49,11 @@ pub(super) fn run(
         }
         attempt = remote.reconnect().and_then(|()| following.attempt(&mut import, &remote));
     };
-    let revision = import.expect("a successful attempt leaves an import").finish()?.revision;
+    let import = import.expect("a successful attempt leaves an import");
+    if !import.has_own_rows()? {
+        left_behind::check_cluster(arguments, &remote)?;
+    }
+    let revision = import.finish()?.revision;
     let text =
         format!("switched: {} is complete at revision {revision}, hash {hash}", data.display());
     out.say(&text, &state("switched").with("revision", revision).with("hash", hash))

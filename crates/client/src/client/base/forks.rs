@@ -5,8 +5,9 @@
 //! - The program and the console name the time to live that their put keeps. Until then they keep
 //!   it in silence.
 //!
-//! Members fork in one case: a tick has a time of day, and a command the time of its proposal, only
-//! from version 9 on. Delete all this when [`COMMANDS_VERSION_MIN`] is 9.
+//! Members fork, too. Only from version 9 on has a tick a time of day, a command the time of its
+//! proposal, and the lease of a replica its user. Until then they take each client in plain text
+//! for a replica. Delete all this when [`COMMANDS_VERSION_MIN`] is 9.
 
 use std::time::Duration;
 

@@ -166,7 +166,7 @@ impl OpenTurns {
         let mut lines = Vec::new();
         for span in spans.iter().filter(|span| !span.is_empty()) {
             let from_start = (Bound::Included(start(span)), Bound::Unbounded);
-            let keys = self.of_keys.range::<[u8], _>(from_start);
+            let keys = BTreeMap::range::<[u8], _>(&self.of_keys, from_start);
             lines.extend(keys.take_while(|(key, _)| span.contains(key)).map(|(_, it)| it.clone()));
             for (range, line) in &self.of_ranges {
                 if range.contains(start(span)) || span.contains(start(range)) {

@@ -29,9 +29,13 @@ impl Client {
     /// ([`AlarmType::NoSpace`]) or all writes ([`AlarmType::Corrupt`]). An alarm that is already
     /// active stays as it is. The response contains the alarm.
     ///
+    /// A member that has room clears its alarm `NoSpace` again, unless it is a `Node` with
+    /// `compact_when_full(false)`.
+    ///
     /// ```
     /// use quorate::api::AlarmType;
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// # let config = quorate::Config::in_memory(&quorate::MemoryData::new());
+    /// let node = quorate::Node::open(config.compact_when_full(false))?;
     /// node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait()?;
     /// assert!(node.put("k", "v").wait().is_err());
     /// node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait()?;

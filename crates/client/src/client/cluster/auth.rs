@@ -134,6 +134,18 @@ impl Auth {
         self.step(AuthStep::new(AuthAction::Disable))
     }
 
+    /// Sets whether the v2 API serves clients without a user while authentication is enabled. It
+    /// then follows only its own users, roles and switch. [`Self::enable`] ends that.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::NotKnownToAll`] below cluster version 9, and the [errors of all
+    /// calls](Self#errors).
+    pub fn admit_v2_guests(&self, are_admitted: bool) -> Pending<()> {
+        let action = if are_admitted { AuthAction::OpenV2 } else { AuthAction::CloseV2 };
+        self.step(AuthStep::new(action))
+    }
+
     /// Returns whether gateways require a user. Every handle may ask.
     ///
     /// ```

@@ -97,7 +97,7 @@ fn a_backup_needs_root_a_writable_console_and_its_link() {
 }
 
 #[test]
-fn beside_a_console_without_users_other_pages_need_to_be_allowed() {
+fn other_pages_need_to_be_allowed_with_and_without_a_console_or_users() {
     let with_origins = |origins: &'static [&str]| {
         TestServer::with(|gateway| {
             let gateway = gateway.listen("127.0.0.1:0").origins(origins.iter().copied());
@@ -127,9 +127,11 @@ fn beside_a_console_without_users_other_pages_need_to_be_allowed() {
     assert!(guarded.node.get("k").wait().expect(DONE).is_none());
     assert_eq!([put(&guarded, OWN), put(&guarded, "Host: member.example\r\n")], [200, 200]);
     assert_eq!(put(&with_origins(&["http://third.example"]), other), 403);
-    for open in [with_origins(&["*"]), with_origins(&["http://other.example"]), TestServer::new()] {
+    for open in [with_origins(&["*"]), with_origins(&["http://other.example"])] {
         assert_eq!(put(&open, other), 200);
     }
+    let plain = TestServer::new();
+    assert_eq!([put(&plain, other), put(&plain, rebound)], [403, 403]);
     enable(&guarded.node);
-    assert_eq!(put(&guarded, other), 400, "it lacks only a token");
+    assert_eq!(put(&guarded, other), 403);
 }

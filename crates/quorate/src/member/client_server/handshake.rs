@@ -15,6 +15,7 @@ use crate::member::remote::ClientIdentity;
 #[derive(Clone)]
 pub(crate) struct Acceptor {
     pub(super) protection: Protection,
+    heeds_users: bool,
     #[cfg(feature = "tls-no-provider")]
     pub(crate) tls: Option<std::sync::Arc<ReloadedTls<ServerTls>>>,
 }
@@ -27,6 +28,7 @@ impl Acceptor {
         settings.warn_of_weak_secret();
         Ok(Some(Self {
             protection: settings.protection(),
+            heeds_users: settings.heeds_users,
             #[cfg(feature = "tls-no-provider")]
             tls: settings.load_tls(&config.network)?,
         }))
@@ -77,6 +79,7 @@ impl Handshake {
             Some(false) => HandshakeStep::Advanced,
             #[cfg(feature = "tls-no-provider")]
             Some(true) if acceptor.tls.is_some() => HandshakeStep::Complete(self.accept(acceptor)?),
+            Some(true) if acceptor.heeds_users => HandshakeStep::Complete(ClientIdentity::Guest),
             Some(true) => HandshakeStep::Complete(ClientIdentity::Application),
         })
     }

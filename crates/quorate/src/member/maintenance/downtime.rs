@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_kv_api::{AlarmType, KvError};
+use quorate_kv_api::generation::JumpRequest;
+use quorate_kv_api::{AlarmType, KvError, TimeMark};
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::Completion;
@@ -21,7 +22,7 @@ use quorate_types::{Instant, since};
 use self::counter::{DowntimeCounter, DowntimeStep};
 use super::{CHORE_TIMEOUT, Maintenance};
 use crate::member::Member;
-use crate::member::monitoring::clocks::MajorityTime;
+use crate::member::monitoring::clocks::{self, MajorityTime};
 
 /// Carries out what a [`DowntimeCounter`] decides.
 #[derive(Default)]
@@ -32,6 +33,7 @@ pub(super) struct DowntimeMaintenance {
     counter: Option<DowntimeCounter>,
     /// When the leader may next be asked for the times of day.
     next_inquiry: Instant,
+    next_jump: Instant,
 }
 
 impl Maintenance {
@@ -56,6 +58,13 @@ impl Maintenance {
             drop(ticker);
             gate.fail_held(&KvError::Frozen.into());
             return now + FROZEN_LOOK_INTERVAL;
+        }
+        if self.reader.members().awaits_jump() {
+            drop(ticker);
+            if leads {
+                self.downtime.propose_jump(member, now);
+            }
+            return now + LOOK_INTERVAL;
         }
         let counter = self.downtime.counter.as_mut().expect("the read is confirmed");
         let clock = self.reader.expiry_clock();
@@ -98,6 +107,17 @@ impl DowntimeMaintenance {
         self.counter.is_some()
     }
 
+    /// Proposes the jump of the revision, which has to precede each write after a loss.
+    fn propose_jump(&mut self, member: &Member, now: Instant) {
+        if now >= self.next_jump {
+            self.next_jump = now + JUMP_INTERVAL;
+            let others = Vec::from_iter(member.other_clocks().into_iter().map(|(_, time)| time));
+            let time_us = TimeMark::micros(clocks::agreed(member.time_of_day(), &others));
+            // Only the first one has an effect.
+            let _abandoned = member.propose(&JumpRequest { time_us }.into(), CHORE_TIMEOUT);
+        }
+    }
+
     /// Asks for a health report, which has the times of day, instead of waiting for the next one.
     fn ask_for_clocks(&mut self, member: &Member, time: Option<MajorityTime>, now: Instant) {
         if now >= self.next_inquiry && !time.is_some_and(|time| time.is_settled) {
@@ -125,3 +145,4 @@ fn nudging(member: &Member) -> Waker {
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 const FROZEN_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const INQUIRY_INTERVAL: Duration = Duration::from_millis(50);
+const JUMP_INTERVAL: Duration = Duration::from_millis(250);

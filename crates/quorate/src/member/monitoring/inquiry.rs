@@ -3,6 +3,7 @@
 //!
 //! For the crates of this workspace; applications must not use these items.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -112,6 +113,8 @@ pub(crate) struct InquiryState {
     pub(crate) host: OnceLock<Weak<ClientHost>>,
     pub(crate) outlook: Mutex<Option<ReplicaOutlook>>,
     pub(crate) health: Mutex<ReplicaHealth>,
+    /// Whether a gateway of this process offers the v2 API.
+    pub(crate) serves_v2: AtomicBool,
     /// The runners on its own client, and on that of its replica.
     pub(crate) work: Mutex<Vec<Arc<WorkBoard>>>,
 }
@@ -125,6 +128,7 @@ impl InquiryState {
             host: OnceLock::new(),
             outlook: Mutex::default(),
             health: Mutex::default(),
+            serves_v2: AtomicBool::new(false),
         }
     }
 }

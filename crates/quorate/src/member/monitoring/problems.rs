@@ -155,13 +155,23 @@ pub enum Problem {
         /// The cause, for people.
         cause: String,
     },
-    /// This replica has created an empty cluster, although its [backups](crate::Replicas::backups)
-    /// have data or cannot be read. It lasts until those are moved, or the process ends.
+    /// The replica cannot use its data folder, so it holds no data and has no vote.
     #[non_exhaustive]
-    StartedEmpty {
-        /// What was found, for people.
-        detail: String,
+    FolderFailed {
+        /// The cause, for people.
+        cause: String,
     },
+    /// Data that the replica has put aside may have acknowledged writes that the cluster lacks. It
+    /// lasts until they are moved away.
+    #[non_exhaustive]
+    UniqueDataAside {
+        /// Their folders, such as `kept-1` in the data folder.
+        folders: Vec<PathBuf>,
+    },
+    /// The replicas of the program `member` admit every process, and no flag has chosen that.
+    PlainText,
+    /// Authentication is enabled, but a gateway serves the v2 API to clients without a user.
+    V2Open,
     /// The replica could not convert its state to the [engine](crate::Config::engine) of its
     /// settings, and goes on with the one that it has. It tries again at its next start.
     #[non_exhaustive]
@@ -299,7 +309,10 @@ impl Problem {
             Self::ArchiveBehind { .. } => Kind::ArchiveBehind,
             Self::ArchiveGrows { .. } => Kind::ArchiveGrows,
             Self::BackupOverdue { .. } => Kind::BackupOverdue,
-            Self::StartedEmpty { .. } => Kind::StartedEmpty,
+            Self::FolderFailed { .. } => Kind::FolderFailed,
+            Self::UniqueDataAside { .. } => Kind::WritesAside,
+            Self::PlainText => Kind::PlainText,
+            Self::V2Open => Kind::V2Open,
             Self::Work(problem) => problem.cause.kind(),
         }
     }
@@ -311,6 +324,7 @@ impl Problem {
             WaitCause::NoQuorum { is_lost: false, .. } => Kind::NoLeader,
             WaitCause::NoQuorum { .. }
             | WaitCause::NoFinalBackup { .. }
+            | WaitCause::Backups { .. }
             | WaitCause::TwoClusters { .. }
             | WaitCause::Diverged { .. } => Kind::NeedsOrder,
             WaitCause::Source { .. }

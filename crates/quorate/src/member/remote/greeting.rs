@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::protocol::{Hello, PROTOCOL_VERSION, Refusal, Welcome};
-use quorate_kv_api::{COMMANDS_VERSION_MIN, Constraint, Limits};
+use quorate_kv_api::{Api, COMMANDS_VERSION_MIN, Constraint, Credentials, Limits};
 use quorate_types::since;
 
 use super::{ClientHost, ClientIdentity};
@@ -35,6 +35,13 @@ pub(super) async fn greet(
         own.after(VERSION_INTERVAL).await.map_err(for_now)?;
         members = own.known_members().await.map_err(for_now)?;
     }
+    // Plain text lets every process join as a member, so a replica needs no proof either.
+    let may_be_replica =
+        hello.is_of_replica() || own.backend().cluster_version() < since::MARKED_REPLICAS;
+    let identity = match identity {
+        ClientIdentity::Guest if may_be_replica => ClientIdentity::Application,
+        other => other,
+    };
     let client = identify(&host, identity, hello.login).await?;
     let status = own.status().await.map_err(for_now)?;
     let limits = &host.options.limits;
@@ -60,12 +67,14 @@ async fn identify(
     login: Option<(String, String)>,
 ) -> Result<Client, Refusal> {
     let own = &host.client;
+    let narrowed =
+        |constraint| Client::over(own.backend().narrowed(constraint), own.runtime(), own.timeout());
     let Some((user, password)) = login else {
         return match identity {
             ClientIdentity::Application => Ok(own.clone()),
-            ClientIdentity::User(user) => {
-                let backend = own.backend().narrowed(Constraint::User(user));
-                Ok(Client::over(backend, own.runtime(), own.timeout()))
+            ClientIdentity::User(user) => Ok(narrowed(Constraint::User(user))),
+            ClientIdentity::Guest => {
+                Ok(narrowed(Constraint::Client(Credentials::anonymous(Api::V3))))
             }
             ClientIdentity::Anonymous => Err(for_good("it needs a user and a password")),
         };

@@ -30,6 +30,8 @@ pub enum ClientIdentity {
     Application,
     /// Its certificate names this user.
     User(String),
+    /// It must log in while authentication is enabled, unless it is a replica.
+    Guest,
     /// It must log in.
     Anonymous,
 }

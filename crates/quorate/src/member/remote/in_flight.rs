@@ -411,6 +411,7 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::MembersFound(_)
         | Command::MemberPublish(_)
         | Command::Generation(_)
+        | Command::Jump(_)
         | Command::Version(_)
         | Command::MarkTime(_)
         | Command::Tick(_)

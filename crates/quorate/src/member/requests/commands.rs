@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_client::protocol::shared_payload;
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::room::FullStore;
+use quorate_kv_api::{Api, Caller, Constraint};
 use quorate_kv_api::{Command, KvError, Response};
 use quorate_mvcc::{LimitedPrefixes, Operation, Reader};
 use quorate_types::since;
@@ -25,13 +26,21 @@ impl MemberBackend {
         tag: Option<WriteTag>,
         timeout: Duration,
     ) -> Result<Pending<Response>, Error> {
-        if self.member.startup.is_open() || command.overtakes() || lacks_lease(&self.member) {
+        if self.member.startup.is_open() || self.passes_startup(&command) {
             return self.propose(command, tag, timeout);
         }
         let size = command.encoded_len();
         Ok(self.after_startup(timeout, size, move |backend, left| {
             backend.propose(command, tag, left).unwrap_or_else(|it| Pending::ready(Err(it)))
         }))
+    }
+
+    /// Returns whether a command does not wait for the start, because it needs no current keys or
+    /// is refused anyway.
+    fn passes_startup(&self, command: &Command) -> bool {
+        let awaits_jump = self.member.reader().is_ok_and(|reader| reader.members().awaits_jump());
+        let is_served = command.leaves_data_unchanged() || !awaits_jump;
+        (command.overtakes() && is_served) || lacks_lease(&self.member)
     }
 
     fn propose(
@@ -58,7 +67,9 @@ impl MemberBackend {
         if command.may_start_timers() {
             proposed_ms = self.member.startup.time_of_day_ms(self.member.now());
         }
-        let mut payload = shared_payload(&command, self.caller(), tag.as_ref(), proposed_ms);
+        let owner = if tag.is_none() { self.owner_of_lease(&command) } else { None };
+        let caller = owner.as_ref().unwrap_or(self.caller());
+        let mut payload = shared_payload(&command, caller, tag.as_ref(), proposed_ms);
         if let Some(full) = full {
             payload = full.mark(&payload);
         }
@@ -71,6 +82,19 @@ impl MemberBackend {
             member.admission.refund(&Rates::of_repeated(&prefixes, &command, response.as_ref()));
             respond(member, response)
         }))
+    }
+
+    /// Returns the caller of a grant together with the user of the replica, which has to keep the
+    /// lease when it gives up its data and becomes a remote client.
+    fn owner_of_lease(&self, command: &Command) -> Option<Caller> {
+        let user = self.member.replica_user.as_ref()?;
+        if !matches!(command, Command::LeaseGrant(_) | Command::SessionGrant(_)) {
+            return None;
+        }
+        let reader = self.member.reader().ok()?;
+        let is_recorded = reader.members().version() >= since::LEASE_OWNERS
+            && reader.auth().realm(Api::V3).user(user).is_some();
+        is_recorded.then(|| self.caller().narrowed(Constraint::User(user.clone())))
     }
 
     /// Returns the write that a command counts as for the quota and for rates, if that is another.

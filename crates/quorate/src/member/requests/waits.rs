@@ -170,7 +170,7 @@ impl MemberBackend {
             backend.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
             collected.await?;
             // Deletions take space themselves until they are merged with the data that they delete.
-            backend.member.driver.flush().await.map_err(|Abandoned| backend.member.stopped())?;
+            backend.member.driver.flush().await.map_err(|Abandoned| backend.member.abandoned())?;
             while backend.member.reader()?.is_reclaiming() {
                 if backend.now() >= deadline {
                     return Err(Error::TimedOut);

@@ -3,18 +3,19 @@
 use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
+use quorate_types::ByteSize;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::connection::{HttpConnection, WatchedStream};
+use super::table::{ConnectionTable, FULL_INTERVAL};
 use crate::data::descriptors::Share;
 
 /// Limits the connections of a listener, and closes those that send no request.
@@ -23,12 +24,7 @@ pub(super) struct LimitedListener<L> {
     /// `None` if connections take no descriptors.
     share: Option<Share>,
     free: Arc<Semaphore>,
-    connections: OpenConnections,
-}
-
-struct OpenConnections {
-    all: Vec<Weak<HttpConnection>>,
-    checked: Instant,
+    connections: Arc<ConnectionTable>,
     warned: Option<Instant>,
 }
 
@@ -40,18 +36,26 @@ pub(super) struct HttpCaller {
 }
 
 impl<L: Listener> LimitedListener<L> {
-    pub(super) fn new(listener: L, share: Option<Share>) -> Self {
+    pub(super) fn new(listener: L, share: Option<Share>, room: ByteSize) -> Self {
         let limit = share.map_or(usize::MAX, |share| share.connections_max() as usize);
         let free = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
-        let connections =
-            OpenConnections { all: Vec::new(), checked: Instant::now(), warned: None };
-        Self { listener, share, free, connections }
+        Self { listener, share, free, connections: ConnectionTable::new(room), warned: None }
     }
 
     async fn permit(&mut self) -> OwnedSemaphorePermit {
         let acquiring = self.free.clone().acquire_owned();
         let is_full = self.free.available_permits() == 0;
+        if is_full {
+            self.warn_of_limit();
+        }
         self.connections.check_during(acquiring, is_full).await.expect("it is never closed")
+    }
+
+    fn warn_of_limit(&mut self) {
+        if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned = Some(Instant::now());
+            warn!("the other file descriptors are the member's: raise the limit");
+        }
     }
 
     /// Returns whether a connection has one of the last descriptors, because the rest of the
@@ -60,32 +64,6 @@ impl<L: Listener> LimitedListener<L> {
         self.share
             .zip(stream.downcast_ref::<TcpStream>())
             .is_some_and(|(share, it)| !share.admits(it))
-    }
-}
-
-impl OpenConnections {
-    /// Closes idle connections until `future` completes.
-    async fn check_during<T>(&mut self, future: impl Future<Output = T>, is_full: bool) -> T {
-        let interval = if is_full { FULL_INTERVAL } else { CHECK_INTERVAL };
-        let mut future = pin!(future);
-        loop {
-            if self.checked.elapsed() >= interval {
-                self.check(is_full);
-            }
-            if let Ok(output) = timeout_at(self.checked + interval, future.as_mut()).await {
-                return output;
-            }
-        }
-    }
-
-    fn check(&mut self, is_full: bool) {
-        self.checked = Instant::now();
-        self.all.retain(|it| it.upgrade().map(|open| open.close_if_idle(is_full)).is_some());
-        if is_full && self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            self.warned = Some(self.checked);
-            let connections = self.all.len();
-            warn!(connections, "the other file descriptors are the member's: raise the limit");
-        }
     }
 }
 
@@ -99,11 +77,11 @@ impl<L: Listener> Listener for LimitedListener<L> {
             let (stream, address) =
                 self.connections.check_during(self.listener.accept(), false).await;
             if !self.is_in_reserve(&stream) {
-                let stream = WatchedStream::new(stream, permit);
-                self.connections.all.push(Arc::downgrade(&stream.connection));
+                let stream = WatchedStream::new(stream, self.connections.add(), Some(permit));
                 return (stream, address);
             }
             drop(stream);
+            self.warn_of_limit();
             self.connections.check_during(sleep(FULL_INTERVAL), true).await;
         }
     }
@@ -122,9 +100,5 @@ impl<L: Listener> Connected<IncomingStream<'_, LimitedListener<L>>> for HttpCall
         }
     }
 }
-
-/// How often idle connections are looked for, usually and while new ones have to wait.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const FULL_INTERVAL: Duration = Duration::from_millis(100);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_archive::{ArchiveError, BackupName, Catalog, ObjectContent, OpenArchive, RestorePlan};
-use quorate_mvcc::{StagedSnapshot, Store, TABLES};
-use quorate_storage::memory::MemoryEngine;
+use quorate_mvcc::StagedSnapshot;
 use quorate_supervisor::internal::{
     ArchiveFault, ArchiveOutcome, ArchiveTask, Continuation, Damage, Inheritance, Shipment,
     ShipmentResult,
@@ -14,17 +13,17 @@ use quorate_supervisor::internal::{
 use tracing::info;
 
 use super::job::{GoOn, JobSlot};
+use super::members::lone_cluster;
 use super::shipment::ship;
 use crate::config::Config;
-use crate::config::cluster::Cluster;
 use crate::ids::draw_number;
 use crate::member::node::Node;
 use crate::tools::archive::{
-    Cancellable, PlanReader, ReplayEnd, RestoreError, Succession, is_damage, open_backup, restore,
+    Cancellable, PlanReader, ReplayEnd, RestoreError, is_damage, open_backup, restore_empty,
 };
-use crate::tools::backup::reading::BackupReader;
-use crate::tools::backup::writing::{BackupView, write_stopped};
-use crate::tools::backup::{BackupError, BackupInfo, Options, Source};
+use crate::tools::backup::writing::BackupView;
+use crate::tools::backup::{Options, Source};
+use crate::tools::successor::Succession;
 
 /// Dropping it cancels its work.
 pub(super) struct ArchiveWorker {
@@ -131,11 +130,16 @@ impl RunningTask<'_> {
             }
             ArchiveTask::Restore(plan, how) => match (self.prepare_restore(how), plan) {
                 (Err(cause), _) => return Err(ArchiveFault { cause, damage: None }),
-                (Ok(()), None) => self.create_empty(how),
+                (Ok(()), None) => restore_empty(
+                    self.config,
+                    lone_cluster(self.config),
+                    Succession::by_replica(how, self.config),
+                ),
                 (Ok(()), Some(plan)) => {
-                    let succession = self.succession(how);
-                    let restored =
-                        self.read(plan, |reader| reader.restore_as(self.config, succession))?;
+                    let succession = Succession::by_replica(how, self.config);
+                    let cluster = lone_cluster(self.config);
+                    let restored = self
+                        .read(plan, |reader| reader.restore_as(self.config, cluster, succession))?;
                     self.restored = restored.inheritance;
                     Ok(())
                 }
@@ -179,21 +183,6 @@ impl RunningTask<'_> {
             _ => error.to_string(),
         };
         Err(ArchiveFault { cause, damage })
-    }
-
-    fn create_empty(&self, how: Continuation) -> Result<(), RestoreError> {
-        let store = Store::open(Arc::new(MemoryEngine::new(TABLES))).map_err(BackupError::Store)?;
-        let mut file = Vec::new();
-        write_stopped(&store.reader(), BackupInfo::UNKNOWN_CLUSTER, &mut file, Options::new())?;
-        let file = BackupReader::begin(&file[..])?;
-        restore(file, None, self.config, self.succession(how)).map(drop)
-    }
-
-    fn succession(&self, how: Continuation) -> Succession {
-        // A claim names its cluster, so two restores must never have one id.
-        let cluster = Cluster::new(format!("{:016x}", draw_number()));
-        let cluster = cluster.member(&self.config.name, self.config.own_address());
-        Succession { cluster, how, bump_revision: 0, ignores_downtime: false }
     }
 
     fn back_up(&mut self, source: Source, generation: u64) -> Result<(), RestoreError> {

@@ -1,8 +1,10 @@
 //! Backups at an interval into a folder that is no archive: it has neither claims nor final ones.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_archive::{Archive, ArchiveError, Catalog};
+use quorate_supervisor::WaitCause;
 use quorate_supervisor::internal::{ArchiveTask, BackupKind};
 
 use super::archive::ArchiveWorker;
@@ -18,9 +20,8 @@ pub(super) struct BackupSchedule {
     written: Option<Instant>,
     /// When the last backup or listing began.
     begun: Instant,
-    /// Whether the folder is known to have no data that the cluster should have begun with.
-    is_start_checked: bool,
-    started_empty: Option<Problem>,
+    /// What speaks against an empty start by the last listing; `None` before the first.
+    evidence: Option<Option<String>>,
     /// Why the last backup or listing has failed, while the member leads.
     failure: Option<String>,
     /// The age of the newest backup at a moment, while the member leads.
@@ -35,20 +36,48 @@ impl BackupSchedule {
             next_look: Instant::now(),
             written: None,
             begun: Instant::now(),
-            is_start_checked: false,
-            started_empty: None,
+            evidence: None,
             failure: None,
             newest: None,
         })
     }
 
-    /// Begins a backup if the member leads, and the newest one is too old. `has_created` says
-    /// whether this process has begun an empty cluster.
-    pub(super) fn look(&mut self, config: &Config, node: &Node, has_created: bool) {
+    /// Returns why a replica that knows no cluster must not create one: the backups show that there
+    /// was one, or they may.
+    pub(super) fn objection_to_creation(
+        &mut self,
+        config: &Config,
+        order: Option<&Path>,
+    ) -> Option<WaitCause> {
+        if let Some(outcome) = self.worker.take_outcome() {
+            self.evidence = Some(match outcome.catalog {
+                Ok(catalog) => {
+                    let newest = catalog.backups.iter().max_by_key(|backup| backup.time);
+                    newest.map(|backup| format!("the folder of backups has {backup}"))
+                }
+                Err(cause) => Some(format!("the folder of backups cannot be read: {cause}")),
+            });
+        } else if !self.worker.is_busy()
+            && (self.evidence.is_none() || self.begun.elapsed() >= START_LOOK_INTERVAL)
+        {
+            self.begun = Instant::now();
+            self.worker.begin(ArchiveTask::List, 0, config, None);
+        }
+        let found = match &self.evidence {
+            Some(evidence) => evidence.clone()?,
+            None if self.begun.elapsed() < RESPONSE_TIME_MAX => return Some(WaitCause::Joining),
+            None => "the folder of backups does not respond".to_owned(),
+        };
+        Some(WaitCause::of_backups(found, order.map(Path::to_owned)))
+    }
+
+    /// Begins a backup if the member leads, and the newest one is too old.
+    pub(super) fn look(&mut self, config: &Config, node: &Node) {
+        // The replica may be without a cluster again, and this one may write backups until then.
+        self.evidence = None;
         let origin = node.member().reader().map_or(0, |it| it.members().generation().origin);
         let origin = if origin == 0 { node.cluster_id().get() } else { origin };
         let leads = node.member().driver.leadership().leads;
-        let checks_start = has_created && !self.is_start_checked;
         if !leads {
             (self.written, self.failure, self.newest) = (None, None, None);
         }
@@ -56,16 +85,13 @@ impl BackupSchedule {
             return;
         }
         let Some(outcome) = self.worker.take_outcome() else {
-            if (leads || checks_start) && Instant::now() >= self.next_look {
+            if leads && Instant::now() >= self.next_look {
                 self.next_look = Instant::now() + (self.interval / 10).min(LOOK_INTERVAL_MAX);
                 self.begun = Instant::now();
                 self.worker.begin(ArchiveTask::List, 0, config, None);
             }
             return;
         };
-        if checks_start {
-            self.check_start(&outcome.catalog, origin);
-        }
         if outcome.backup.is_some() {
             self.written = Some(self.begun);
         }
@@ -98,25 +124,16 @@ impl BackupSchedule {
     }
 
     /// Returns what is wrong with the backups.
-    pub(super) fn problems(&self) -> impl Iterator<Item = Problem> {
+    pub(super) fn problem(&self) -> Option<Problem> {
         let hangs = self.worker.is_busy() && self.begun.elapsed() > self.interval.max(TIME_MIN);
         let cause = self.failure.clone().or(hangs.then(|| "the folder does not respond".into()));
-        let overdue = cause.map(|cause| Problem::BackupOverdue { age: self.age(), cause });
-        self.started_empty.clone().into_iter().chain(overdue)
-    }
-
-    fn check_start(&mut self, catalog: &Result<Catalog, String>, cluster: u64) {
-        let detail = match catalog {
-            Ok(catalog) => {
-                let others = catalog.backups.iter().filter(|it| it.cluster != cluster);
-                others.max_by_key(|it| it.time).map(|it| format!("its folder of backups has {it}"))
-            }
-            Err(cause) => Some(format!("it {cause}")),
-        };
-        self.started_empty = detail.map(|detail| Problem::StartedEmpty { detail });
-        self.is_start_checked = self.started_empty.is_none();
+        cause.map(|cause| Problem::BackupOverdue { age: self.age(), cause })
     }
 }
+
+/// How often a replica without a cluster lists the folder, and how long that may take.
+const START_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 

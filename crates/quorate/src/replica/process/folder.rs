@@ -11,7 +11,7 @@ use quorate_storage::StorageError;
 use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
-use quorate_supervisor::internal::ReplicaNote;
+use quorate_supervisor::internal::{AsideKind, ReplicaNote};
 use tracing::{info, warn};
 
 use self::data_aside::DataAside;
@@ -53,6 +53,13 @@ impl ReplicaFolder {
         fs::remove_file(self.order()).is_ok() && sync_folder(&self.path).is_ok()
     }
 
+    /// Succeeds if the disk takes a write. It always uses the same file.
+    pub(super) fn probe(&self) -> Result<(), StorageError> {
+        replace_file(&self.path, PROBE, &[])?;
+        let path = self.path.join(PROBE);
+        fs::remove_file(&path).map_err(|error| StorageError::io("remove", &path, error))
+    }
+
     /// Returns the note. A damaged one counts as missing.
     pub(super) fn note(&self) -> Result<ReplicaNote, StorageError> {
         let content = read_file(&self.path.join(NOTE))?.unwrap_or_default();
@@ -66,15 +73,19 @@ impl ReplicaFolder {
         replace_file(&self.path, NOTE, &[&body[..], &checksum(&body)].concat())
     }
 
-    /// Moves the member's data into a new folder below this one. Of those that are not `kept`, only
-    /// the newest stays: the running cluster has all that they had.
-    pub(super) fn put_aside(&self, is_kept: bool) -> Result<(), String> {
+    /// Moves the member's data into a new folder below this one. Of those that are replaceable,
+    /// only the newest stays: the running cluster has all that they had.
+    pub(super) fn put_aside(&self, kind: AsideKind) -> Result<(), String> {
+        let is_kept = kind != AsideKind::Replaceable;
         let move_data = || -> Result<bool, StorageError> {
             if is_kept && self.numbers(KEPT)?.len() >= KEPT_MAX {
                 return Ok(false);
             }
             for number in self.numbers(ASIDE)?.into_iter().filter(|_| !is_kept) {
                 remove_folder(&self.path.join(format!("{ASIDE}-{number}")))?;
+            }
+            if kind == AsideKind::Unique {
+                replace_file(&self.path, UNIQUE, &[])?;
             }
             self.move_data(if is_kept { KEPT } else { ASIDE }).map(|()| true)
         };
@@ -145,19 +156,25 @@ fn checksum(body: &[u8]) -> [u8; 4] {
 const NOTE: &str = "replica";
 const NOTE_VERSION: u8 = 1;
 const ORDER: &str = "CONTINUE";
+const PROBE: &str = "PROBE";
+/// It marks data that may have writes which the cluster lacks, and moves with them.
+const UNIQUE: &str = "UNIQUE";
 const ASIDE: &str = "aside";
 const KEPT: &str = "kept";
 
 /// The entries that belong to a member. Those of the operator stay where they are.
 const DATA: &str = "IDENTITY WATERMARK ADVERTISED PEERS SCRUB BACKUP REGISTRATION UNFINISHED \
-                    IDENTITY-COPY log state state-new state-old state-damaged";
+                    IDENTITY-COPY UNIQUE log state state-new state-old state-damaged";
 
 /// Each comes from a recovery by a person, which can look after it.
 const KEPT_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use AsideKind::{Kept, Replaceable, Unique};
+
     use super::*;
+    use crate::member::monitoring::problems::Problem;
 
     fn fill(path: &Path) {
         fs::write(path.join("IDENTITY"), "member").unwrap();
@@ -175,14 +192,19 @@ mod tests {
     #[test]
     fn folders_put_aside_are_bounded_and_kept_ones_stay() {
         let root = tempfile::tempdir().unwrap();
-        let folder = ReplicaFolder::hold(root.path()).unwrap();
+        let mut folder = ReplicaFolder::hold(root.path()).unwrap();
         fs::create_dir(root.path().join("README")).unwrap();
-        for is_kept in [false, true, false, true, true, true, false] {
+        for kind in [Replaceable, Kept, Replaceable, Unique, Kept, Kept, Replaceable] {
             fill(root.path());
-            folder.put_aside(is_kept).unwrap();
+            folder.put_aside(kind).unwrap();
         }
+        let problems = folder.problems_of_data_aside();
+        let [Problem::UniqueDataAside { folders: unique }] = &problems[..] else {
+            panic!("{problems:?}")
+        };
+        assert_eq!(unique, &[folder.path.join("kept-2")]);
         fill(root.path());
-        assert!(folder.put_aside(true).unwrap_err().contains("move them elsewhere"));
+        assert!(folder.put_aside(Kept).unwrap_err().contains("move them elsewhere"));
         let expected = ["README", "aside-1", "kept-1", "kept-2", "kept-3", "kept-4", "log"];
         assert_eq!(folders(&folder), expected);
     }

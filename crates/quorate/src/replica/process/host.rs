@@ -10,7 +10,7 @@ use quorate_kv_api::{Command, RangeRequest};
 use quorate_runtime::clock::Clock;
 use quorate_runtime::threads;
 use quorate_supervisor::internal::{
-    ArchiveOutcome, ArchiveTask, Arrivals, Continuation, DataFault, Mailbox, MemberView,
+    ArchiveOutcome, ArchiveTask, Arrivals, AsideKind, Continuation, DataFault, Mailbox, MemberView,
     MovedMembers, NewMember, Publication, RemotePath, Renewal, ReplicaHost, ReplicaNote,
     RouteChoice, Shipment, ShipmentResult, StoredMember,
 };
@@ -24,8 +24,10 @@ use super::Shared;
 use super::archive::ArchiveWorker;
 use super::faults::{fault_of_opening, fault_of_stop};
 use super::folder::ReplicaFolder;
+use super::job::JobSlot;
 use super::members::{
-    consensus_view, health_view, identity_of, lone_identity, recorded_members, stored_member,
+    consensus_view, health_view, identity_of, lone_cluster, lone_identity, recorded_members,
+    stored_member,
 };
 use super::reporters::Reporters;
 use super::routes::Routes;
@@ -40,7 +42,9 @@ use crate::ids::draw_number;
 use crate::member::monitoring::problems::Problem;
 use crate::member::node::{Node, open_transport};
 use crate::replica::simulated::MACHINE;
+use crate::tools::archive::restore_empty;
 use crate::tools::repair;
+use crate::tools::successor::Succession;
 
 pub(super) struct ProcessHost {
     /// It has the address of the replica.
@@ -58,6 +62,9 @@ pub(super) struct ProcessHost {
     invalid_voters: Option<Bytes>,
     /// Why the state lacks the engine of the settings, until it is put aside.
     engine_problem: Option<Problem>,
+    conversion: JobSlot<Result<(), String>>,
+    /// Whether the member has stopped or was not opened, for a cause that may last.
+    has_failed: bool,
 }
 
 impl ProcessHost {
@@ -79,6 +86,8 @@ impl ProcessHost {
             listener: None,
             invalid_voters: None,
             engine_problem: None,
+            conversion: JobSlot::new(),
+            has_failed: false,
         }
     }
 
@@ -94,12 +103,19 @@ impl ProcessHost {
         self.engine_problem = folder.change_engine(&self.config, &begin, &is_cancelled);
     }
 
-    /// Publishes the problems of the folder.
-    pub(super) fn look_at_folder(&mut self) {
-        let Some(folder) = &mut self.folder else { return };
-        let problems =
-            folder.problem_of_data_aside().into_iter().chain(self.engine_problem.clone());
-        self.shared.state.lock().folder_problems = problems.collect();
+    /// Returns the problems of the folder's content.
+    pub(super) fn folder_problems(&mut self) -> Vec<Problem> {
+        let Some(folder) = &mut self.folder else { return Vec::new() };
+        let mut problems = folder.problems_of_data_aside();
+        problems.extend(self.engine_problem.clone());
+        problems
+    }
+
+    /// Waits for a conversion, which holds the folder and cannot be cancelled.
+    pub(super) fn end_conversion(&self) {
+        while self.conversion.is_busy() {
+            threads::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Returns the settings with the engine that the state has. A new state gets the wanted one.
@@ -196,6 +212,13 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn open(&mut self, new: Option<&NewMember>, moved: &MovedMembers) -> Result<(), DataFault> {
+        // Each failed opening would leave files of the stores behind.
+        if let Some(folder) = &self.folder
+            && self.has_failed
+        {
+            folder.probe().map_err(|error| DataFault::Other(error.to_string()))?;
+        }
+        self.has_failed = true;
         let identity = match new {
             Some(new) => identity_of(new).expect("the supervisor has identified the member"),
             None => OpenData::owner(&self.config.data).map_err(fault_of_opening)?.0,
@@ -223,14 +246,16 @@ impl ReplicaHost for ProcessHost {
         state.operator = Some(node.operator());
         state.has_member_served = false;
         self.node = Some(node);
+        self.has_failed = false;
         Ok(())
     }
 
     fn view(&mut self) -> Result<MemberView, DataFault> {
-        let member = self.node().member();
-        if let Some(cause) = member.driver.stop_cause() {
+        if let Some(cause) = self.node().member().driver.stop_cause() {
+            self.has_failed = true;
             return Err(fault_of_stop(cause));
         }
+        let member = self.node().member();
         let reader = member.reader().map_err(|error| DataFault::Other(error.to_string()))?;
         let set =
             reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut found| found.kvs.pop());
@@ -250,6 +275,7 @@ impl ReplicaHost for ProcessHost {
             generation: members.generation(),
             revision,
             last_write: reader.last_write().get(),
+            last_mark: reader.last_mark().get(),
             written_size: reader.changes_size(),
             consensus: consensus_view(&consensus),
             health: consensus.health_report.map(|report| health_view(report, now)),
@@ -306,13 +332,13 @@ impl ReplicaHost for ProcessHost {
             .map(|node| node.close_within(self.shared.time_to_close()));
     }
 
-    fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
+    fn put_aside(&mut self, kind: AsideKind) -> Result<(), String> {
         match &self.folder {
-            Some(folder) => folder.put_aside(is_kept)?,
+            Some(folder) => folder.put_aside(kind)?,
             None => {
                 let data = MemoryData::new();
                 if let Some(machine) = MACHINE.get() {
-                    machine.put_aside(is_kept, &data);
+                    machine.put_aside(kind != AsideKind::Replaceable, &data);
                 }
                 self.config.data = Data::Memory(data);
             }
@@ -334,9 +360,22 @@ impl ReplicaHost for ProcessHost {
             || MACHINE.get().is_some_and(|machine| machine.take_order())
     }
 
-    fn force_new_cluster(&mut self, how: Continuation) -> Result<(), String> {
-        let plan = repair::force_new_cluster_here(&self.config_for_state());
-        plan.and_then(|plan| plan.carry_out_as(how)).map(drop).map_err(|error| error.to_string())
+    fn begin_conversion(&mut self, how: Continuation, is_empty: bool) {
+        let config = self.config_for_state();
+        let succession = Succession::by_replica(how, &config);
+        self.conversion.begin("quorate-convert", move |_| {
+            if is_empty {
+                let restored = restore_empty(&config, lone_cluster(&config), succession);
+                return restored.map_err(|error| error.to_string());
+            }
+            let plan = repair::force_new_cluster_here(&config);
+            let forced = plan.and_then(|plan| plan.carry_out_as(succession));
+            forced.map(drop).map_err(|error| error.to_string())
+        });
+    }
+
+    fn take_conversion_result(&mut self) -> Option<Result<(), String>> {
+        Some(self.conversion.take()?.and_then(|result| result))
     }
 
     fn begin_archive_task(&mut self, task: ArchiveTask, generation: u64) {

@@ -12,9 +12,11 @@ use quorate_types::status::HealthReport;
 
 use crate::client::base::status::Consensus;
 use crate::client::cluster::liveness::{ALIVE_WITHIN, Liveness};
+use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::data::join::joined_identity;
+use crate::ids::draw_number;
 
 /// Returns the identity of a new member; `None` if its description is malformed.
 pub(super) fn identity_of(member: &NewMember) -> Option<Identity> {
@@ -23,7 +25,6 @@ pub(super) fn identity_of(member: &NewMember) -> Option<Identity> {
         NewMember::Admitted { name, address, admission } => {
             joined_identity(admission.clone(), name, address)
         }
-        NewMember::Alone { name, address, token } => Some(lone_identity(name, address, *token)),
     }
 }
 
@@ -31,6 +32,11 @@ pub(super) fn identity_of(member: &NewMember) -> Option<Identity> {
 pub(super) fn lone_identity(name: &str, address: &str, token: u64) -> Identity {
     let cluster = Cluster::new(format!("{token:016x}")).member(name, address);
     Identity::bootstrap(name, cluster).expect("it is a member")
+}
+
+/// Describes a new cluster of one replica. A claim names its cluster, so no two have the same id.
+pub(super) fn lone_cluster(config: &Config) -> Cluster {
+    Cluster::new(format!("{:016x}", draw_number())).member(&config.name, config.own_address())
 }
 
 /// Returns the cluster that the replicas of a pact bootstrap.

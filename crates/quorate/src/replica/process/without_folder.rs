@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_supervisor::internal::ReplicaNote;
+use quorate_supervisor::internal::{AsideKind, ReplicaNote};
 
 use crate::config::Config;
 use crate::config::engine::Engine;
@@ -34,7 +34,11 @@ impl ReplicaFolder {
         match *self {}
     }
 
-    pub(super) fn problem_of_data_aside(&mut self) -> Option<Problem> {
+    pub(super) fn probe(&self) -> Result<(), OpenError> {
+        match *self {}
+    }
+
+    pub(super) fn problems_of_data_aside(&mut self) -> Vec<Problem> {
         match *self {}
     }
 
@@ -54,7 +58,7 @@ impl ReplicaFolder {
         match *self {}
     }
 
-    pub(super) fn put_aside(&self, _is_kept: bool) -> Result<(), String> {
+    pub(super) fn put_aside(&self, _kind: AsideKind) -> Result<(), String> {
         match *self {}
     }
 }

@@ -24,6 +24,10 @@ pub(super) struct SuccessionRecord {
     generation: Generation,
     #[prost(bool, tag = "5")]
     ignores_downtime: bool,
+    #[prost(bool, tag = "6")]
+    follows_loss: bool,
+    #[prost(uint32, tag = "7")]
+    version_min: u32,
 }
 
 /// A store that takes the entries of former clusters.
@@ -37,14 +41,27 @@ pub(super) struct LoadedState<'a> {
 
 impl SuccessionRecord {
     pub(super) fn new(cluster: NewCluster, generation: Generation) -> Self {
-        let NewCluster { members, membership, revision_bump, ignores_downtime } = cluster;
-        Self { members, membership, revision_bump, generation, ignores_downtime }
+        Self {
+            members: cluster.members,
+            membership: cluster.membership,
+            revision_bump: cluster.revision_bump,
+            generation,
+            ignores_downtime: cluster.ignores_downtime,
+            follows_loss: cluster.follows_loss,
+            version_min: cluster.version_min,
+        }
     }
 
     fn carry_out(self, store: Store) -> Result<(), BackupError> {
-        let Self { members, membership, revision_bump, generation, ignores_downtime } = self;
-        let cluster = NewCluster { members, membership, revision_bump, ignores_downtime };
-        store.into_restored(&cluster, generation).map_err(BackupError::Store)
+        let cluster = NewCluster {
+            members: self.members,
+            membership: self.membership,
+            revision_bump: self.revision_bump,
+            ignores_downtime: self.ignores_downtime,
+            follows_loss: self.follows_loss,
+            version_min: self.version_min,
+        };
+        store.into_restored(&cluster, self.generation).map_err(BackupError::Store)
     }
 }
 

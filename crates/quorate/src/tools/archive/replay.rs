@@ -8,6 +8,7 @@ use quorate_types::lineage::{Lineage, Relation};
 use quorate_types::{CommittedEntry, LogPosition};
 
 use super::loaded::{LoadedState, SuccessionRecord};
+use super::time_search::TimeSearch;
 use super::{PlanReader, RestoreError, entries};
 use crate::tools::backup::BackupError;
 
@@ -19,8 +20,6 @@ pub enum ReplayEnd {
     Never,
     /// After the command that makes this revision.
     Revision(i64),
-    /// After the last segment of this second since 1970.
-    Time(u64),
 }
 
 /// The way that a replay has taken.
@@ -32,6 +31,8 @@ pub(super) struct ReplayTrace {
     pub(super) last: Option<SegmentHead>,
     /// Why it has not gone further.
     pub(super) obstacle: Option<String>,
+    /// What it has found of a time, if it looks for one.
+    pub(super) search: Option<TimeSearch>,
 }
 
 pub(super) struct Replay<'r, 's> {
@@ -68,6 +69,12 @@ impl<'r, 's> Replay<'r, 's> {
         let trace = ReplayTrace { parts: vec![first], ..ReplayTrace::default() };
         let is_at_end = matches!(reader.end, ReplayEnd::Revision(end) if backup.revision >= end);
         Self { reader, state, position: after, trace, is_at_end }
+    }
+
+    /// Lets it end as soon as it has passed a time.
+    pub(super) fn searching(mut self, search: TimeSearch) -> Self {
+        self.trace.search = Some(search);
+        self
     }
 
     /// Goes as far as the entries follow each other, and fails if that is less than the plan says.
@@ -116,7 +123,7 @@ impl<'r, 's> Replay<'r, 's> {
     ///
     /// A damaged segment is passed over, because a later one may have its entries again.
     fn follow_chain(&mut self, generation: u64, last: u64) -> Result<(), RestoreError> {
-        let PlanReader { archive, end, go_on, .. } = *self.reader;
+        let PlanReader { archive, go_on, .. } = *self.reader;
         let mut segments = archive.segments_after(generation, self.position.index.get())?;
         while !self.is_at_end && self.position.index.get() < last {
             go_on().map_err(|error| BackupError::Read { offset: 0, cause: error.into() })?;
@@ -129,11 +136,11 @@ impl<'r, 's> Replay<'r, 's> {
                 Some(Err(error)) => return Err(error.into()),
                 None => break,
             };
-            if matches!(end, ReplayEnd::Time(time) if head.time > time) {
-                self.is_at_end = true;
-                break;
+            let addition = self.addition_of(&head, body, last);
+            if let (Some(search), Ok(addition)) = (&mut self.trace.search, &addition) {
+                search.add(&head, &addition.entries);
             }
-            match self.addition_of(&head, body, last) {
+            match addition {
                 Ok(addition) if addition.entries.is_empty() => {}
                 Ok(addition) if self.skips_wanted_revision(&addition) => self.is_at_end = true,
                 Ok(addition) => self.add(head, addition)?,
@@ -211,7 +218,8 @@ impl<'r, 's> Replay<'r, 's> {
             state.apply(&entries)?;
             revision = state.revision();
         }
-        self.is_at_end = matches!(self.reader.end, ReplayEnd::Revision(it) if revision >= it);
+        self.is_at_end = matches!(self.reader.end, ReplayEnd::Revision(it) if revision >= it)
+            || self.trace.search.as_ref().is_some_and(|search| search.has_passed);
         self.trace.obstacle = None;
         self.trace.note(head, self.position.index.get(), revision);
         Ok(())

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use quorate_mvcc::{NewCluster, StagedSnapshot};
+use quorate_supervisor::internal::Continuation;
 
 use super::file::Head;
 use super::reading::BackupReader;
@@ -13,7 +14,7 @@ use crate::data::OpenData;
 use crate::error::{ConfigError, OpenError};
 use crate::tools::migration::import;
 use crate::tools::migration::restoring::{DetectedStream, sniff};
-use crate::tools::successor;
+use crate::tools::successor::{self, Succession};
 
 /// Options of a restore. They must be equal for all members of the new cluster.
 ///
@@ -23,20 +24,15 @@ use crate::tools::successor;
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
 /// let mut file = Vec::new();
 /// node.backup(&mut file)?;
-/// let (data, options) = (MemoryData::new(), Restore { bump_revision: 1_000_000 });
-/// restore(&file[..], &Config::in_memory(&data), &options)?;
+/// let data = MemoryData::new();
+/// restore(&file[..], &Config::in_memory(&data), &Restore::default())?;
 /// let restored = Node::open(Config::in_memory(&data))?;
-/// assert!(restored.put("k", "v").wait()?.header.revision > 1_000_000);
+/// assert!(restored.put("k", "v").wait()?.header.revision > 1 << 32);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Restore {
-    /// The number added to the revision. Default 0: the revisions continue where the backup ends.
-    ///
-    /// Watchers of the old cluster may have seen revisions that are not in the backup, and would
-    /// take new changes for old ones. Set this to at least the number of those revisions plus 2 (a
-    /// million is fine). Such watchers are then notified that their revision was compacted, and
-    /// start again. The history before the restore can no longer be read then.
+    /// The number of revisions that are skipped in addition to those of every restore. Default 0.
     pub bump_revision: u64,
 }
 
@@ -45,6 +41,7 @@ pub struct Restore {
 pub struct RestoreOptions {
     pub(crate) bump_revision: u64,
     pub(crate) counts_elapsed_time: bool,
+    pub(crate) keeps_revisions: bool,
 }
 
 impl Restore {
@@ -62,13 +59,43 @@ impl Restore {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn counting_elapsed_time(self) -> RestoreOptions {
-        RestoreOptions { counts_elapsed_time: true, ..self.into() }
+        RestoreOptions::from(self).counting_elapsed_time()
+    }
+
+    /// Lets the revisions go on where the backup ends. That is right only if no write has followed
+    /// the backup, as in a move. Otherwise revisions and fencing tokens repeat.
+    pub fn keeping_revisions(self) -> RestoreOptions {
+        RestoreOptions::from(self).keeping_revisions()
+    }
+}
+
+impl RestoreOptions {
+    /// Adds [`Restore::counting_elapsed_time`].
+    #[must_use]
+    pub fn counting_elapsed_time(self) -> Self {
+        Self { counts_elapsed_time: true, ..self }
+    }
+
+    /// Adds [`Restore::keeping_revisions`].
+    #[must_use]
+    pub fn keeping_revisions(self) -> Self {
+        Self { keeps_revisions: true, ..self }
+    }
+
+    pub(crate) fn succession(self) -> Succession {
+        let how =
+            if self.keeps_revisions { Continuation::default() } else { Continuation::after_loss() };
+        Succession {
+            bump_revision: self.bump_revision,
+            ignores_downtime: !self.counts_elapsed_time,
+            ..Succession::by_hand(how)
+        }
     }
 }
 
 impl From<Restore> for RestoreOptions {
     fn from(Restore { bump_revision }: Restore) -> Self {
-        Self { bump_revision, counts_elapsed_time: false }
+        Self { bump_revision, ..Self::default() }
     }
 }
 
@@ -81,7 +108,11 @@ impl From<Restore> for RestoreOptions {
 /// description or other options therefore ends up in another cluster. Further members can
 /// [join](Config::join) later.
 ///
-/// Keys, revisions and leases are preserved; leases start again with their full time to live.
+/// Keys, their history and leases are preserved; leases start again with their full time to live.
+/// New revisions are above all that lost writes can have had, unless
+/// [`Restore::keeping_revisions`]. A caller that names a lost one gets
+/// [`Compacted`](crate::error::KvError::Compacted).
+///
 /// Times to live go on from the moment of the backup, unless [`Restore::counting_elapsed_time`].
 /// Alarms and the old membership are dropped. Existing data are never overwritten. The backup is
 /// verified while it is read, and takes effect only if all of it is correct. After a failure or a
@@ -117,11 +148,11 @@ pub fn restore(
         DetectedStream::Other(reader) => BackupReader::begin(reader)?,
         DetectedStream::Etcd(mut file) => return import(&mut file, config, &options.into()),
     };
-    let difference = difference(file.head(), options);
+    let succession = options.succession();
+    let difference = difference(file.head(), &succession);
     let identity = successor::identity(&config.name, config.described_cluster(), &difference);
     let identity = identity.expect("a valid cluster has this member");
-    let mut cluster = successor::new_cluster(&identity, options.bump_revision);
-    cluster.ignores_downtime = !options.counts_elapsed_time;
+    let cluster = succession.new_cluster(&identity, file.head().revision);
     let identity = identity.succeeding(Predecessor::Restored(file.head().cluster_id));
     let mut data = OpenData::begin_restore(config, identity)?;
     let staged = StagedSnapshot::begin_succession(&data.engine, cluster);
@@ -159,11 +190,7 @@ pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
 
 /// Returns the text that distinguishes the new cluster from all others. It contains everything that
 /// affects the state.
-pub(crate) fn difference(head: &Head, options: RestoreOptions) -> String {
+pub(crate) fn difference(head: &Head, succession: &Succession) -> String {
     let Head { cluster_id, revision, applied, made_at } = head;
-    let bump = options.bump_revision;
-    let time = if options.counts_elapsed_time { ", with the elapsed time" } else { "" };
-    format!(
-        "restored from {cluster_id} at {revision}, {applied}, {made_at}, bumped by {bump}{time}"
-    )
+    format!("restored from {cluster_id} at {revision}, {applied}, {made_at}, {succession}")
 }

@@ -15,7 +15,7 @@ use crate::ids::draw_number;
 use crate::tools::backup::file::Head;
 use crate::tools::backup::restoring::check;
 use crate::tools::backup::{BackupError, BackupInfo};
-use crate::tools::successor;
+use crate::tools::successor::{self, Succession};
 
 /// Creates the data of a member of a new cluster from a file of etcd. Then open the member with the
 /// same configuration.
@@ -49,9 +49,7 @@ pub struct Import {
     config: Config,
     head: Head,
     size: u64,
-    bump_revision: u64,
-    /// Whether the time since the data were read counts for their times to live.
-    counts_elapsed_time: bool,
+    succession: Succession,
     /// The text that distinguishes the new cluster from all others.
     difference: String,
 }
@@ -84,8 +82,7 @@ impl Import {
             config: config.clone(),
             head,
             size: file.size(),
-            bump_revision: options.bump_revision,
-            counts_elapsed_time: options.counts_elapsed_time || options.followed.is_some(),
+            succession: options.succession(),
             difference,
         };
         import.copy(file, options)?;
@@ -122,8 +119,7 @@ impl Import {
             config,
             head,
             size: 0,
-            bump_revision: 0,
-            counts_elapsed_time: true,
+            succession: ImportOptions::new().following(cluster_id).succession(),
             difference,
         }))
     }
@@ -251,8 +247,7 @@ impl Import {
     /// [`BackupError::Open`], [`BackupError::Store`], [`BackupError::Log`].
     pub fn finish(mut self) -> Result<BackupInfo, BackupError> {
         let identity = identity(&self.config, &self.difference);
-        let mut cluster = successor::new_cluster(&identity, self.bump_revision);
-        cluster.ignores_downtime = !self.counts_elapsed_time;
+        let cluster = self.succession.new_cluster(&identity, self.revision());
         self.head.revision = self.revision();
         self.become_cluster(&cluster).map_err(BackupError::Store)?;
         self.flush()?;
@@ -284,7 +279,7 @@ impl Import {
                         continue;
                     }
                 }
-                Stored::Lease(lease) if options.is_restore => lease.remaining_ttl = 0,
+                Stored::Lease(lease) if options.restore.is_some() => lease.remaining_ttl = 0,
                 Stored::Lease(_) | Stored::Row(_) => {}
             }
             self.loader.add(&record).map_err(BackupError::Store)?;
@@ -305,7 +300,7 @@ impl Import {
         self.loader.advance(self.head.revision, summary.compact_revision.unwrap_or(-1))?;
         self.loader.add_missing_leases()?;
         self.loader.set_auth(&summary.auth)?;
-        self.loader.set_alarms(if options.is_restore { &[] } else { &summary.alarms })?;
+        self.loader.set_alarms(if options.restore.is_some() { &[] } else { &summary.alarms })?;
         // From here on, the copy can be resumed.
         self.loader.set_applied(self.head.applied)?;
         if let Some(tail) = file.log_tail().filter(|tail| !tail.requests.is_empty()) {
@@ -349,15 +344,13 @@ fn identity(config: &Config, difference: &str) -> Identity {
 
 /// Returns a text with everything that affects the state.
 fn difference<R: Read + Seek>(file: &EtcdFile<R>, options: &ImportOptions) -> String {
-    let ImportOptions { prefix, is_latest_only, bump_revision, is_restore, .. } = options;
+    let ImportOptions { prefix, is_latest_only, restore, .. } = options;
     let digest: String = file.digest().iter().map(|byte| format!("{byte:02x}")).collect();
     let last = file.log_tail().map_or(0, |tail| tail.last);
     let prefix = crc32c::crc32c(prefix);
-    let time = if options.counts_elapsed_time { ", with the elapsed time" } else { "" };
-    format!(
-        "imported from {digest} to {last}, {prefix} {is_latest_only} {is_restore} \
-         {bump_revision}{time}"
-    )
+    let is_restore = restore.is_some();
+    let succession = options.succession();
+    format!("imported from {digest} to {last}, {prefix} {is_latest_only} {is_restore} {succession}")
 }
 
 /// Two imports that follow a source read its leases at different times. So they never form one

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate_types::ClusterId;
 
 use crate::tools::backup::{Restore, RestoreOptions};
+use crate::tools::successor::Succession;
 
 /// Options of an [`import`](super::import). They must be equal for all members of the new cluster.
 ///
@@ -14,10 +15,8 @@ use crate::tools::backup::{Restore, RestoreOptions};
 pub struct ImportOptions {
     pub(super) prefix: Bytes,
     pub(super) is_latest_only: bool,
-    pub(super) bump_revision: u64,
-    /// Whether alarms are dropped and leases start again, as in a restore.
-    pub(super) is_restore: bool,
-    pub(super) counts_elapsed_time: bool,
+    /// With these, alarms are dropped and leases start again, as in a restore.
+    pub(super) restore: Option<RestoreOptions>,
     pub(super) followed: Option<ClusterId>,
 }
 
@@ -46,10 +45,18 @@ impl ImportOptions {
     pub fn following(self, source: ClusterId) -> Self {
         Self { followed: Some(source), ..self }
     }
+
+    /// An import is a move, which loses no write.
+    pub(super) fn succession(&self) -> Succession {
+        let of_move = RestoreOptions::default().keeping_revisions();
+        let mut succession = self.restore.unwrap_or(of_move).succession();
+        succession.ignores_downtime &= self.followed.is_none();
+        succession
+    }
 }
 
-/// Creates options with the effect of a [restore](crate::backup::restore): alarms are dropped, and
-/// leases start with their full time to live.
+/// Creates options with the effect of a [restore](crate::backup::restore): alarms are dropped,
+/// leases start with their full time to live, and the revision jumps.
 impl From<Restore> for ImportOptions {
     fn from(restore: Restore) -> Self {
         RestoreOptions::from(restore).into()
@@ -57,7 +64,7 @@ impl From<Restore> for ImportOptions {
 }
 
 impl From<RestoreOptions> for ImportOptions {
-    fn from(RestoreOptions { bump_revision, counts_elapsed_time }: RestoreOptions) -> Self {
-        Self { bump_revision, counts_elapsed_time, is_restore: true, ..Self::default() }
+    fn from(restore: RestoreOptions) -> Self {
+        Self { restore: Some(restore), ..Self::default() }
     }
 }

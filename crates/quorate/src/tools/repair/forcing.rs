@@ -13,7 +13,7 @@ use crate::config::{Config, Data};
 use crate::data::{OpenData, given_addresses};
 use crate::error::OpenError;
 use crate::ids::draw_data_id;
-use crate::tools::successor;
+use crate::tools::successor::{self, Succession};
 use quorate_supervisor::internal::Continuation;
 
 /// Inspects the data of one member, and prepares a new cluster of that member alone. Nothing is
@@ -273,10 +273,11 @@ impl ForcedCluster {
     /// [`RepairError`] if the data cannot be read or written. They cannot be opened until this has
     /// succeeded: start again with [`force_new_cluster`].
     pub fn carry_out(self) -> Result<ClusterId, RepairError> {
-        self.carry_out_as(Continuation::default())
+        let how = if self.is_copy { Continuation::default() } else { Continuation::after_loss() };
+        self.carry_out_as(Succession::by_hand(how))
     }
 
-    pub(crate) fn carry_out_as(self, how: Continuation) -> Result<ClusterId, RepairError> {
+    pub(crate) fn carry_out_as(self, succession: Succession) -> Result<ClusterId, RepairError> {
         let is_copy = self.is_copy;
         let mut survivor = self.survivor.into_original()?;
         let address = if is_copy { String::new() } else { survivor.address() };
@@ -290,8 +291,8 @@ impl ForcedCluster {
         let difference = format!("alone since {last}, {}", draw_data_id());
         let identity = successor::identity(&name, cluster, &difference).expect("it is a member");
         let applied = store.applied();
-        let bump = how.revision_gap(store.reader().revision());
-        store.into_generation(&successor::new_cluster(&identity, bump), how.generation)?;
+        let successor = succession.new_cluster(&identity, store.reader().revision());
+        store.into_generation(&successor, succession.how.generation)?;
         let start = quorate_mvcc::NewCluster::start(applied);
         successor::begin_log(&mut *data.log, data.data_id, start)?;
         let cluster_id = identity.cluster_id;
@@ -338,6 +339,7 @@ impl fmt::Display for ForcedCluster {
             return writeln!(f, "Dropped: all other members, addresses and alarms, in this copy.");
         }
         writeln!(f, "Lost: all later entries of other members. Compare all data folders first.")?;
+        writeln!(f, "New revisions are above all that those can have had.")?;
         let alarms = store.reader().alarms();
         if !alarms.is_empty() {
             writeln!(f, "Dropped: {} alarms. Check why they were raised.", alarms.len())?;

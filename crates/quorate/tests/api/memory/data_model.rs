@@ -261,7 +261,7 @@ fn revoked_leases_delete_their_keys() {
 
 #[test]
 fn exceeded_quota_rejects_puts_until_the_alarm_is_cleared() {
-    let config = Config::in_memory(&MemoryData::new()).space_quota(ByteSize::mib(1));
+    let config = crate::memory::with_operator().space_quota(ByteSize::mib(1));
     let node = Node::open(config).unwrap();
     let mut error = None;
     for i in 0..200 {

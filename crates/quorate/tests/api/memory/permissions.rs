@@ -13,7 +13,7 @@ use super::{Node, open, open_three};
 use crate::memory::RESPONDS;
 
 /// Adds a user with one role for each permission, and returns its handle.
-fn user(node: &Client, name: &str, permissions: &[Permission]) -> Client {
+pub(super) fn user(node: &Client, name: &str, permissions: &[Permission]) -> Client {
     let auth = node.auth();
     auth.add_user(name, None).wait().expect(RESPONDS);
     for (number, permission) in permissions.iter().enumerate() {
@@ -60,7 +60,7 @@ fn nested_transactions_need_permissions_in_all_branches() {
 fn previous_values_and_leases_reveal_nothing() {
     let node = open();
     let app = user(&node, "app", &[Permission::prefix("app/", Write)]);
-    let lease = node.lease(Duration::from_mins(10)).wait().unwrap().id();
+    let lease = app.lease(Duration::from_mins(10)).wait().unwrap().id();
     app.put_with(put("app/own", "").lease(lease)).wait().unwrap();
     app.lease_keep_alive(lease).wait().unwrap();
     node.put_with(put("secret", "").lease(lease)).wait().unwrap();

@@ -8,15 +8,15 @@ use quorate::history::At;
 use quorate::history::Keys;
 use quorate::limits::{LimitKind, PrefixLimits};
 use quorate::recipes::{Delivery, Queue};
-use quorate::{ByteSize, Client, Config, Error, MemoryData, Node};
+use quorate::{ByteSize, Client, Config, Error, Node};
 
 use crate::memory::deliveries::{compact, take};
-use crate::memory::{RESPONDS, eventually, refusal};
+use crate::memory::{RESPONDS, eventually, refusal, with_operator};
 
 const VALUE_SIZE: usize = 10_000;
 
 fn config(quota_mib: u64) -> Config {
-    let config = Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(2));
+    let config = with_operator().request_timeout(Duration::from_mins(2));
     config.space_quota(ByteSize::mib(quota_mib))
 }
 

@@ -61,7 +61,7 @@ use quorate::auth::Audit;
 use quorate::backup::Source;
 use quorate::monitoring::Metrics;
 use quorate::{
-    Client, ClientCredentials, Cluster, Config, Dialer, MemberId, MemoryData, OpenError, Pending,
+    Client, ClientCredentials, Cluster, Config, Dialer, MemberId, OpenError, Pending,
     RemoteClients, Security,
 };
 
@@ -127,7 +127,7 @@ impl Node {
 }
 
 fn open() -> Node {
-    Node::open(Config::in_memory(&MemoryData::new())).expect(OPENED)
+    Node::open(super::with_operator()).expect(OPENED)
 }
 
 fn open_three() -> (Network, [Node; 3]) {
@@ -135,7 +135,7 @@ fn open_three() -> (Network, [Node; 3]) {
     let names = ["a", "b", "c"];
     let cluster = names.iter().fold(Cluster::new("test"), |all, name| all.member(*name, *name));
     let members = names.map(|name| {
-        let config = Config::in_memory(&MemoryData::new()).named(name).cluster(cluster.clone());
+        let config = super::with_operator().named(name).cluster(cluster.clone());
         let config = config
             .heartbeat_interval(Duration::from_millis(20))
             .election_timeout(Duration::from_millis(200));

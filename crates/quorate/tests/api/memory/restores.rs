@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate::api::{AlarmType, PutRequest, WatchResponse};
-use quorate::backup::{self, BackupError, Restore};
+use quorate::backup::{self, BackupError, Restore, RestoreOptions};
 use quorate::error::KvError;
 use quorate::hub::Hub;
-use quorate::{Cluster, Config, MemoryData, Node, OpenError, Range, Watch};
+use quorate::{Cluster, Config, MemoryData, Node, OpenError, Range, Watch, mod_revision, put};
 
 use crate::memory::{OPENED, RESPONDS, open, open_three};
 
@@ -18,10 +18,10 @@ fn backup_of(node: &Node) -> Vec<u8> {
     file
 }
 
-fn restore_alone(file: &[u8], options: &Restore) -> Node {
+fn restore_alone(file: &[u8], options: impl Into<RestoreOptions>) -> Node {
     let data = MemoryData::new();
     let config = Config::in_memory(&data);
-    backup::restore(file, &config, options).expect("the backup is whole");
+    backup::restore(file, &config, &options.into()).expect("the backup is whole");
     Node::open(config).expect(OPENED)
 }
 
@@ -58,7 +58,7 @@ fn restore_keeps_everything_except_the_old_membership() {
     let file = backup_of(&node);
     let hash = node.hash(0).wait().expect(RESPONDS);
 
-    let restored = restore_alone(&file, &Restore::default());
+    let restored = restore_alone(&file, Restore::default().keeping_revisions());
     assert_ne!(restored.cluster_id(), node.cluster_id());
     assert_ne!(restored.member_id(), node.member_id());
     assert_eq!(restored.hash(0).wait().expect(RESPONDS), hash);
@@ -84,22 +84,57 @@ fn watchers_with_later_revisions_get_a_compaction_error() {
         node.put("k", "lost").wait().expect(RESPONDS);
     }
     let seen = node.get("k").wait().expect(RESPONDS).unwrap().mod_revision;
-    let restored = restore_alone(&file, &Restore { bump_revision: 22 });
+    let restored = restore_alone(&file, Restore::default());
     let refused = received(&restored, seen + 1).unwrap_err();
     assert!(matches!(refused, quorate::Error::Refused(KvError::Compacted { .. })), "{refused}");
     assert_eq!(&restored.get("k").wait().expect(RESPONDS).unwrap().value[..], b"kept");
     let put = restored.put("k", "new").wait().expect(RESPONDS);
     assert!(put.header.revision > seen + 1);
     restored
-        .compact_with(quorate::api::CompactionRequest { revision: 25, physical: true })
+        .compact_with(quorate::api::CompactionRequest {
+            revision: put.header.revision,
+            physical: true,
+        })
         .wait()
         .unwrap();
-    let again = restore_alone(&backup_of(&restored), &Restore::default());
+    let again = restore_alone(&backup_of(&restored), Restore::default());
     assert_eq!(&again.get("k").wait().expect(RESPONDS).unwrap().value[..], b"new");
     let data = MemoryData::new();
     let far = Restore { bump_revision: u64::MAX };
     let refused = backup::restore(&file[..], &Config::in_memory(&data), &far).unwrap_err();
     assert!(matches!(refused, BackupError::Store(_)), "{refused}");
+}
+
+#[test]
+fn no_revision_repeats_if_a_backup_is_restored_twice_or_two_in_a_row() {
+    let write = |node: &Node, text| node.put("k", text).wait().expect(RESPONDS).header.revision;
+    let mut node = open();
+    for _ in 0..2 {
+        let saved = write(&node, "saved");
+        let file = backup_of(&node);
+        let mut lost = write(&node, "lost");
+        for _ in 0..2 {
+            node = restore_alone(&file, Restore::default());
+            let next = write(&node, "new");
+            assert!((lost + 1..1 << 53).contains(&next), "{next} after {lost}");
+            let stale = node.txn().when(mod_revision("k").equals(lost)).then(put("k", "stale"));
+            assert!(!stale.commit().wait().expect(RESPONDS).succeeded);
+            let history = node.range(Range::key("k").revision(saved)).wait().expect(RESPONDS);
+            assert_eq!(history.kvs[0].value, "saved");
+            lost = next;
+        }
+    }
+}
+
+#[test]
+fn a_restore_below_version_9_adds_only_the_fixed_gap() {
+    let held = |data: &MemoryData| Config::in_memory(data).pretend_version(8);
+    let node = Node::open(held(&MemoryData::new())).expect(OPENED);
+    node.put("k", "v").wait().expect(RESPONDS);
+    let data = MemoryData::new();
+    backup::restore(&backup_of(&node)[..], &held(&data), &Restore { bump_revision: 5 }).unwrap();
+    let restored = Node::open(held(&data)).expect(OPENED);
+    assert_eq!(restored.put("k", "w").wait().expect(RESPONDS).header.revision, 8 + (1 << 32));
 }
 
 #[test]
@@ -118,11 +153,12 @@ fn three_members_restore_one_file_and_form_a_cluster() {
         Node::open(config).unwrap()
     });
     let put = restored[2].put("after", "it").wait().expect(RESPONDS);
-    assert_eq!(put.header.revision, revision + 1);
-    let hash = restored[0].hash(revision + 1).wait().expect(RESPONDS);
+    assert!(put.header.revision > revision + (1 << 32));
+    let revision = put.header.revision;
+    let hash = restored[0].hash(revision).wait().expect(RESPONDS);
     for node in &restored {
         assert!(node.get("after").wait().expect(RESPONDS).is_some());
-        assert_eq!(node.hash(revision + 1).wait().expect(RESPONDS), hash);
+        assert_eq!(node.hash(revision).wait().expect(RESPONDS), hash);
         let mut names: Vec<String> =
             node.members().wait().unwrap().members.into_iter().map(|member| member.name).collect();
         names.sort();
@@ -132,7 +168,7 @@ fn three_members_restore_one_file_and_form_a_cluster() {
     let late = MemoryData::new();
     let late = Config::in_memory(&late).named("late").join("x").in_process(&hub);
     let late = Node::open(late).unwrap();
-    assert_eq!(late.hash(revision + 1).wait().expect(RESPONDS), hash);
+    assert_eq!(late.hash(revision).wait().expect(RESPONDS), hash);
     // They can be reopened like any other member.
     restored.into_iter().for_each(|node| node.close().wait().unwrap());
     drop(late);
@@ -191,7 +227,7 @@ fn existing_data_are_kept_and_interrupted_restores_repeated() {
 /// The store has no writes, but a member that joins must still receive its state.
 #[test]
 fn empty_store_can_be_restored() {
-    let restored = restore_alone(&backup_of(&open()), &Restore::default());
+    let restored = restore_alone(&backup_of(&open()), Restore::default().keeping_revisions());
     assert_eq!(restored.put("k", "v").wait().expect(RESPONDS).header.revision, 2);
 }
 
@@ -201,7 +237,7 @@ fn restored_cluster_has_its_users_and_is_not_open() {
     node.auth().add_user("root", None).wait().unwrap();
     node.auth().grant_role("root", "root").wait().unwrap();
     node.auth().enable().wait().unwrap();
-    let restored = restore_alone(&backup_of(&node), &Restore::default());
+    let restored = restore_alone(&backup_of(&node), Restore::default());
     assert!(restored.as_user("unknown").put("k", "").wait().unwrap_err().is_permission_denied());
     assert!(restored.auth().is_enabled().wait().unwrap());
     assert_eq!(restored.auth().roles_of("root").wait().unwrap(), ["root"]);

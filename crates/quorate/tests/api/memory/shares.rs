@@ -10,7 +10,7 @@ use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
 use quorate::recipes::RecipeError;
-use quorate::{ByteSize, Client, Config, Error, MemoryData, Node, add, put, version};
+use quorate::{ByteSize, Client, Error, Node, add, put, version};
 use quorate_kv_api::extended::{ExtendedRequest, TxnDetails};
 use quorate_kv_api::indexes::{IndexLayout, KeptIndex, TRACKED_MAX};
 
@@ -100,7 +100,7 @@ fn a_transaction_that_reads_many_keys_gets_its_turn() {
 
 #[test]
 fn the_leases_of_a_tenant_leave_room_for_the_keys_of_others() {
-    let config = Config::in_memory(&MemoryData::new()).space_quota(ByteSize::mib(1));
+    let config = crate::memory::with_operator().space_quota(ByteSize::mib(1));
     let node = Node::open(config).unwrap();
     let tenant = node.restricted_to("a/", Access::ReadWrite);
     let grant_many = |_| {

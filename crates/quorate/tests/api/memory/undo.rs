@@ -104,7 +104,7 @@ fn a_key_returns_to_a_lease_only_with_the_permission_of_a_put() {
     let lease = one.lease(Duration::from_mins(10)).wait().unwrap().id();
     let good = one.put_with(put("a/k", "").lease(lease)).wait().unwrap().header.revision;
     one.delete("a/k").wait().unwrap();
-    other.put_with(put("b/lock", "").lease(lease)).wait().unwrap();
+    node.put_with(put("b/lock", "").lease(lease)).wait().unwrap();
     assert_eq!(one.restore("a/", good).wait().unwrap().skipped, 1);
     let refused = one.restore(Keys::prefix("a/").including_leased(), good).wait();
     assert!(refused.unwrap_err().is_permission_denied());

@@ -17,7 +17,7 @@ use crate::memory::{RESPONDS, eventually, refusal};
 const QUOTA: ByteSize = ByteSize::mib(1);
 
 fn config() -> Config {
-    Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(2))
+    crate::memory::with_operator().request_timeout(Duration::from_mins(2))
 }
 
 /// Runs a test in a store at its quota, and in a namespace that is far beyond its limits. Each has
@@ -144,7 +144,7 @@ fn no_stream_of_small_commands_keeps_the_claims_out() {
         },
     ];
     for stream in streams {
-        let node = Node::open(config().space_quota(QUOTA).compact_when_full(false)).unwrap();
+        let node = Node::open(config().space_quota(QUOTA)).unwrap();
         (0..500).for_each(|number| drop(node.put(format!("s/{number}"), "").wait().unwrap()));
         fill(&node);
         let session = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
@@ -231,7 +231,8 @@ fn a_store_that_fills_says_when_it_is_full() {
 
 #[test]
 fn the_release_of_a_hold_is_reported() {
-    let config = config().space_quota(QUOTA).compact_when_full(true);
+    let config = Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(2));
+    let config = config.space_quota(QUOTA);
     let node = Node::open(config).unwrap();
     Delivery::new(&node, "d", "p/").create().wait().unwrap();
     eventually(|| {

@@ -63,6 +63,7 @@ impl Model {
             | Command::MembersChange(_)
             | Command::MemberPublish(_)
             | Command::Generation(_)
+            | Command::Jump(_)
             | Command::Version(_)
             | Command::Auth(_)
             | Command::MarkTime(_)

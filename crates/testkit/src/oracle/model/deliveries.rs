@@ -2,6 +2,7 @@
 //! history.
 
 use bytes::Bytes;
+use quorate_kv_api::Caller;
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, Position};
 use quorate_kv_api::{
     CommandResponse, KeyValue, KvError, LeaseGrantRequest, LeaseGrantResponse, PutRequest,
@@ -26,6 +27,7 @@ pub(super) struct ModelHold {
 impl Model {
     pub(super) fn delivery(
         &mut self,
+        caller: &Caller,
         request: &DeliveryRequest,
         id: CommandId,
     ) -> Result<CommandResponse, KvError> {
@@ -51,7 +53,8 @@ impl Model {
                 }
                 self.hold(&key, request.revisions_max)?;
                 self.follow(&key, &request.prefix);
-                let granted = self.lease_grant(&LeaseGrantRequest { id: 0, ttl: *ttl }, id)?;
+                let granted =
+                    self.lease_grant(caller, &LeaseGrantRequest { id: 0, ttl: *ttl }, id)?;
                 self.change_hold(&key, |it| (it.consumer, it.is_displaced) = (granted.id, false));
                 return Ok(granted.into());
             }

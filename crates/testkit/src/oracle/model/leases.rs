@@ -1,12 +1,14 @@
 //! Leases in the model: which exist, which log entry granted or renewed them, and what their end
 //! deletes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use quorate_kv_api::{
-    KeyValue, KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
+    Caller, KeyValue, KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseRevokeResponse, PutRequest, ResponseHeader,
 };
-use quorate_types::CommandId;
+use quorate_types::{CommandId, since};
 
 use super::standing::{Moment, Moments, ValueHistory};
 use super::times::{Renewal, TtlTable};
@@ -21,12 +23,17 @@ pub(super) struct ModelLeases {
     standing: ValueHistory<Vec<(i64, i64)>>,
     /// Leases that have expired.
     expired: Vec<i64>,
+    /// The callers that were granted the present leases, from version 9 on, and all earlier values.
+    owners: BTreeMap<i64, Caller>,
+    owner_history: ValueHistory<BTreeMap<i64, Caller>>,
 }
 
 impl ModelLeases {
     pub(super) fn new() -> Self {
         let standing = ValueHistory::new(Vec::new());
-        Self { times: TtlTable::default(), standing, expired: Vec::new() }
+        let owners = BTreeMap::new();
+        let owner_history = ValueHistory::new(BTreeMap::new());
+        Self { times: TtlTable::default(), standing, expired: Vec::new(), owners, owner_history }
     }
 
     /// Records the leases that exist after a command.
@@ -36,6 +43,14 @@ impl ModelLeases {
             let present = self.times.all().collect();
             self.standing.set(since, present);
         }
+        if self.owners != *self.owner_history.last() {
+            self.owner_history.set(since, self.owners.clone());
+        }
+    }
+
+    pub(super) fn owners_at(&self, at: Moment) -> &BTreeMap<i64, Caller> {
+        let mut owners = self.owner_history.during(Moments { first: at, last: at });
+        owners.next().expect("each moment has a value").1
     }
 
     /// Returns the id for a grant that requests none. All versions must choose the same one: a mix
@@ -59,6 +74,7 @@ impl Model {
 
     pub(super) fn lease_grant(
         &mut self,
+        caller: &Caller,
         request: &LeaseGrantRequest,
         command: CommandId,
     ) -> Result<LeaseGrantResponse, KvError> {
@@ -70,6 +86,9 @@ impl Model {
             id => id,
         };
         self.leases.times.set(id, request.ttl, self.index);
+        if self.cluster().version >= since::LEASE_OWNERS {
+            self.leases.owners.insert(id, caller.clone());
+        }
         let header = header(self.revision);
         Ok(LeaseGrantResponse { header, id, ttl: request.ttl, error: String::new() })
     }
@@ -116,6 +135,7 @@ impl Model {
     /// Ends a lease and deletes all its keys, at one revision.
     fn end_lease(&mut self, id: i64) {
         self.leases.times.remove(id);
+        self.leases.owners.remove(&id);
         for key in self.attached(id, self.revision) {
             self.record(&key, None);
         }

@@ -22,6 +22,8 @@ type Verdict = Result<(), AuthError>;
 struct AccessCheck<'a> {
     grants: Vec<Permission>,
     keys: Vec<&'a KeyValue>,
+    /// The leases that were granted to callers without this constraint.
+    foreign_leases: Vec<i64>,
 }
 
 impl Model {
@@ -138,11 +140,25 @@ impl Model {
             let mut users = self.users.during(Moments { first: at, last: at });
             let (_, users) = users.next().expect("each moment has a value");
             if let Some(grants) = grants(users, constraint)? {
-                rule(&AccessCheck { grants, keys: self.versions.all(revision).collect() })?;
+                let owners = self.leases.owners_at(at).iter();
+                let foreign = owners.filter(|(_, owner)| !has_constraint(owner, constraint));
+                let foreign_leases = foreign.map(|(id, _)| *id).collect();
+                let keys = self.versions.all(revision).collect();
+                rule(&AccessCheck { grants, keys, foreign_leases })?;
             }
         }
         Ok(())
     }
+}
+
+/// Returns whether a caller has a constraint, or another one that names the same user.
+fn has_constraint(caller: &Caller, wanted: &Constraint) -> bool {
+    let user = |constraint: &Constraint| {
+        Caller::application().narrowed(constraint.clone()).user().map(str::to_owned)
+    };
+    caller
+        .constraints()
+        .any(|own| own == wanted || (user(own).is_some() && user(own) == user(wanted)))
 }
 
 /// Returns the permissions under a constraint; `None` if everything is allowed.
@@ -186,7 +202,8 @@ impl AccessCheck<'_> {
                 let all = self.keys.iter().all(|kv| kv.lease == 0 || self.may(Read, &kv.key));
                 all.then_some(()).ok_or(AuthError::LeaseDenied { lease: 0, access: Read })
             }
-            Query::LeaseTimeToLive(_) | Query::Alarms | Query::Members => Ok(()),
+            Query::LeaseTimeToLive(asked) => self.owner(asked.id),
+            Query::Alarms | Query::Members => Ok(()),
             _ => Err(AuthError::NotRoot),
         }
     }
@@ -264,6 +281,19 @@ impl AccessCheck<'_> {
     }
 
     fn lease(&self, access: Access, lease: i64) -> Verdict {
+        self.attached(access, lease).and(self.owner(lease))
+    }
+
+    fn owner(&self, lease: i64) -> Verdict {
+        if !self.foreign_leases.contains(&lease) {
+            return Ok(());
+        }
+        let has_keys = self.keys.iter().any(|kv| kv.lease == lease);
+        has_keys.then_some(()).ok_or(AuthError::LeaseDenied { lease, access: Write })?;
+        self.attached(Write, lease)
+    }
+
+    fn attached(&self, access: Access, lease: i64) -> Verdict {
         let mut attached = self.keys.iter().filter(|kv| lease != 0 && kv.lease == lease);
         let all = attached.all(|kv| self.may(access, &kv.key));
         all.then_some(()).ok_or(AuthError::LeaseDenied { lease, access })

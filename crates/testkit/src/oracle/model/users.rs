@@ -67,7 +67,7 @@ impl Users {
         let permission = step.permission.clone().unwrap_or_default();
         let grant = (role.clone(), permission.key.clone(), permission.range_end.clone());
         let counts = match step.action() {
-            A::Enable => false,
+            A::Enable | A::OpenV2 | A::CloseV2 => false,
             A::Disable => self.is_enabled,
             A::GrantRole => !self.has(&user, &role),
             _ => true,

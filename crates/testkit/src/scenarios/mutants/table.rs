@@ -348,6 +348,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M526, M, "", "client/src/client/typed/storing.rs", Platform),
     recipe(Mutant::M527, M, "", "client/src/client/typed/index/comparison.rs", Platform),
     recipe(Mutant::M528, M, "", "client/src/client/typed/index/writing.rs", Platform),
+    recipe(Mutant::M529, M, "", "mvcc/src/members/jumps.rs", Platform),
+    recipe(Mutant::M530, S, "", "mvcc/src/auth/decide.rs", Permissions),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

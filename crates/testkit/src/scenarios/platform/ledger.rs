@@ -45,6 +45,10 @@ pub(super) struct Ledger {
     pub(super) awaited: BTreeSet<u64>,
     /// The cluster of the latest acknowledgement.
     latest_cluster: u64,
+    /// The highest revision of the clusters before that one.
+    former_revision: i64,
+    /// The cluster that has acknowledged each revision.
+    pub(super) issuers: BTreeMap<i64, u64>,
     pub(super) was_set_back: bool,
     /// Whether old copies may serve, because no replica with newer data runs.
     pub(super) is_forked: bool,
@@ -58,6 +62,23 @@ pub(super) struct Ledger {
     pub(super) kept: Vec<MemoryData>,
     /// The last member whose promotion was proposed.
     pub(super) promoted: Option<u64>,
+}
+
+impl Ledger {
+    /// Checks the revision of a write, at whose start `highest` was known.
+    fn note_token(&mut self, header: ResponseHeader, highest: i64) {
+        if std::mem::replace(&mut self.latest_cluster, header.cluster_id) != header.cluster_id {
+            self.former_revision = self.revision;
+        }
+        // Only volumes can be set back within one cluster.
+        let lowest = if SHAPE.get().stateless.is_some() { highest } else { 0 };
+        let lowest = lowest.max(self.former_revision);
+        let found = (lowest, header);
+        ensure(header.revision > lowest, "fencing tokens rise through all recoveries", found);
+        let issuer = *self.issuers.entry(header.revision).or_insert(header.cluster_id);
+        ensure(issuer == header.cluster_id, "no fencing token repeats", header);
+        self.revision = self.revision.max(header.revision);
+    }
 }
 
 thread_local! {
@@ -175,7 +196,7 @@ pub(super) async fn write(
         it.write_count
     });
     let begun = now();
-    let (revision, known_cluster) = ledger(|it| (it.revision, it.latest_cluster));
+    let revision = ledger(|it| it.revision);
     let result = db.put(format!("write/{number}"), &[0; VALUE_SIZE][..size]).await;
     let own = executor::current();
     let resumed = executor::with_process(own, |it| it.paused_until).max(begun);
@@ -210,16 +231,7 @@ pub(super) async fn write(
                 "a cluster that was given up takes no write",
                 number,
             );
-            // Without an archive, the revisions of the next cluster are its own.
-            if SHAPE.get().stateless.is_some_and(|it| it.has_archive || cluster == known_cluster) {
-                ensure(
-                    put.header.revision > revision,
-                    "fencing tokens rise through all generations",
-                    (revision, put.header),
-                );
-            }
-            it.latest_cluster = cluster;
-            it.revision = it.revision.max(put.header.revision);
+            it.note_token(put.header, revision);
             it.revisions.insert(number, put.header.revision);
             it.times.insert(number, now());
             it.acknowledged.insert(number);

@@ -1,4 +1,4 @@
-//! The seeded bugs of expiries, fences, namespaces and indexes that are not complete.
+//! The seeded bugs of expiries, fences, namespaces, indexes, jumps and the owners of leases.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_values {
@@ -23,6 +23,10 @@ macro_rules! with_bugs_of_values {
             M527,
             /// A unique term is taken before the first build has ended.
             M528,
+            /// The first leader after a loss adds nothing to the fixed gap.
+            M529,
+            /// Any user may use a lease without keys.
+            M530,
         }
     };
 }

@@ -236,15 +236,6 @@ impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for VariantName<'_, S> {
     }
 }
 
-impl<'de, A: VariantAccess<'de>> EnumAccess<'de> for NamedVariant<'de, A> {
-    type Error = A::Error;
-    type Variant = A;
-
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, A), A::Error> {
-        Ok((seed.deserialize(CowStrDeserializer::<A::Error>::new(self.name))?, self.content))
-    }
-}
-
 impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Watched<'_, A> {
     type Error = A::Error;
 

@@ -37,6 +37,10 @@ impl Member {
         problems.extend(self.problems_of_voters());
         problems.extend(self.disagreements());
         problems.extend(self.inquiries.health.lock().problems.iter().cloned());
+        let serves_v2 = self.inquiries.serves_v2.load(Ordering::Relaxed);
+        if serves_v2 && self.reader().is_ok_and(|reader| reader.auth().is_v2_left_open()) {
+            problems.push(Problem::V2Open);
+        }
         self.settle_repairs();
         problems.extend(self.repairs.problems());
         problems.extend(self.work_report().problems().into_iter().map(Problem::Work));

@@ -66,9 +66,15 @@ impl Problem {
                 format!("the newest backup is {} min old: {cause}", age.as_secs() / 60)
             }
             Self::BackupOverdue { age: None, cause } => format!("no backup is known: {cause}"),
-            Self::StartedEmpty { detail } => {
-                format!("the cluster has started empty, although {detail}")
+            Self::FolderFailed { cause } => format!("cannot use the data folder: {cause}"),
+            Self::UniqueDataAside { folders } => {
+                let names = Vec::from_iter(folders.iter().map(|it| it.display().to_string()));
+                format!("{} may have acknowledged writes that the cluster lacks", names.join(", "))
             }
+            Self::PlainText => {
+                "every process that reaches the port of the replicas can join them".to_owned()
+            }
+            Self::V2Open => "authentication is enabled, but guests may use the v2 API".to_owned(),
             Self::EngineNotChanged { wanted, cause } => format!(
                 "the state was not converted to the engine {wanted}: {cause}, and restart the \
                  replica"

@@ -1,4 +1,4 @@
-//! Reports the data that a replica has put aside, if they fill its volume.
+//! Reports the data that a replica has put aside, if they fill its volume or have unique writes.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use quorate_storage::StorageError;
 use quorate_storage::space::free_space;
 use quorate_types::ByteSize;
 
-use super::{ASIDE, KEPT, ReplicaFolder, size_of_files};
+use super::{ASIDE, KEPT, ReplicaFolder, UNIQUE, size_of_files};
 use crate::member::monitoring::problems::Problem;
 
 /// What the last look at those data has found.
@@ -18,22 +18,21 @@ pub(super) struct DataAside {
     /// The bytes of their files, and when those were counted.
     size: u64,
     counted: Option<Instant>,
-    problem: Option<Problem>,
+    problems: Vec<Problem>,
 }
 
 impl ReplicaFolder {
-    /// Returns the problem of data that were put aside and fill the volume. Most calls repeat the
-    /// result of the last look.
-    pub(in crate::replica::process) fn problem_of_data_aside(&mut self) -> Option<Problem> {
+    /// Returns the problems of data that were put aside. Most calls repeat the last result.
+    pub(in crate::replica::process) fn problems_of_data_aside(&mut self) -> Vec<Problem> {
         if is_due(self.aside.looked, LOOK_INTERVAL) {
             self.aside.looked = Some(Instant::now());
             // The member reports a folder that cannot be read.
-            self.aside.problem = self.look_at_data_aside().unwrap_or_default();
+            self.aside.problems = self.look_at_data_aside().unwrap_or_default();
         }
-        self.aside.problem.clone()
+        self.aside.problems.clone()
     }
 
-    fn look_at_data_aside(&mut self) -> Result<Option<Problem>, StorageError> {
+    fn look_at_data_aside(&mut self) -> Result<Vec<Problem>, StorageError> {
         let mut folders = Vec::new();
         for kind in [ASIDE, KEPT] {
             for number in self.numbers(kind)? {
@@ -48,8 +47,16 @@ impl ReplicaFolder {
             aside.folders.clone_from(&folders);
         }
         let (free, capacity) = free_space(&self.path)?;
-        let problem = Problem::DataAsideFillsDisk { folders, size: ByteSize::new(aside.size) };
-        Ok(fills_disk(aside.size, free, capacity).then_some(problem))
+        let mut problems = Vec::new();
+        if fills_disk(aside.size, free, capacity) {
+            let size = ByteSize::new(aside.size);
+            problems.push(Problem::DataAsideFillsDisk { folders: folders.clone(), size });
+        }
+        folders.retain(|folder| folder.join(UNIQUE).exists());
+        if !folders.is_empty() {
+            problems.push(Problem::UniqueDataAside { folders });
+        }
+        Ok(problems)
     }
 }
 

@@ -89,7 +89,10 @@ pub(super) async fn stop_without_archive() {
     prepare_loss().await;
     stop_with_loss().await;
     give_up_after(0);
-    ledger(|it| it.revision = 0);
+    ledger(|it| {
+        it.revision = 0;
+        it.issuers.clear();
+    });
     create(SHAPE.get().voters);
 }
 

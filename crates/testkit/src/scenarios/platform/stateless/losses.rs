@@ -128,9 +128,6 @@ pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()
     links::heal();
     await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
     give_up_after(known.max(saved_revision()));
-    if !shape().has_archive {
-        ledger(|it| it.revision = known);
-    }
     let process = machines::process(survivor);
     pods::order_to_continue(survivor);
     // Its client ends, and some platforms replace a pod whose process has ended.

@@ -1,0 +1,46 @@
+//! Refuses an import that would lack a part of its source, unless a flag accepts that.
+
+use std::path::Path;
+
+use quorate::migration::EtcdFile;
+use quorate_etcd_files::v2_content;
+
+use crate::arguments::Import;
+use crate::failure::Failure;
+use crate::progress::ShownFile;
+use crate::remote::Remote;
+use crate::source::member_folder;
+
+/// Checks the data folder of a stopped etcd.
+pub(super) fn check_folder(arguments: &Import, folder: &Path) -> Result<(), Failure> {
+    if arguments.leave_behind {
+        return Ok(());
+    }
+    let member = member_folder(folder);
+    let log = arguments.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+    match v2_content(&member.join("snap"), &log)? {
+        Some(path) => Err(refusal(&format!("data of the v2 API, such as {path:?}"))),
+        None => Ok(()),
+    }
+}
+
+/// Checks a running etcd. The snapshots of Quorate have its v2 store.
+pub(super) fn check_cluster(arguments: &Import, remote: &Remote) -> Result<(), Failure> {
+    if !arguments.leave_behind && remote.may_have_v2_keys()? {
+        return Err(refusal("keys or users of the v2 API"));
+    }
+    Ok(())
+}
+
+/// Checks a source whose values go into a running cluster.
+pub(super) fn check_merge(arguments: &Import, file: &EtcdFile<ShownFile>) -> Result<(), Failure> {
+    if !arguments.leave_behind && !file.summary().auth.users.is_empty() {
+        return Err(refusal("users and their permissions"));
+    }
+    Ok(())
+}
+
+fn refusal(what: &str) -> Failure {
+    Failure::new(format!("the source has {what}, which this import would leave behind"))
+        .advice("Move those by hand or do without them, and add --leave-behind.")
+}
