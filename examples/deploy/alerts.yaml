@@ -228,7 +228,7 @@ groups:
         for: 1m
         annotations:
           summary: "Data that a replica has put aside may have acknowledged writes that the cluster lacks."
-          description: "`quorate dump FOLDER` shows them; put back what is needed, and move that folder away."
+          description: "`quorate detach-copy FOLDER --yes` and then `quorate dump FOLDER` show them; put back what is needed, and move that folder away."
       - alert: QuoratePlainText
         expr: quorate_problem{problem="plain_text"} == 1
         for: 1m

@@ -175,7 +175,11 @@ fn write_backup(stem: &str) -> Outcome {
 
     let restored = TempDir::new()?;
     let configs = one_member(restored.path());
-    backup::restore(File::open(&path)?, &configs[0], &backup::Restore::default())?;
+    backup::restore(
+        File::open(&path)?,
+        &configs[0],
+        &backup::Restore::default().keeping_revisions(),
+    )?;
     Ok(fs::write(format!("{path}.txt"), describe(&open(configs)?[0])?)?)
 }
 

@@ -87,7 +87,7 @@ def tools(platform: Platform) -> None:
         check_revision(bucket, backup["revision"], "verify", str(plain))
         check_revision(bucket, backup["revision"], "archive", "verify", ARCHIVE)
         end = summary["revision"]
-        check_revision(bucket, end, "archive", "restore", ARCHIVE, str(data))
+        check_revision(bucket, end, "archive", "restore", ARCHIVE, str(data), "--keep-revisions")
         check_revision(bucket, end, "backup", str(data), str(copy))
         earlier = ["archive", "restore", ARCHIVE, f"{data}-earlier", "--until", str(end - 1)]
         check_revision(bucket, end - 1, *earlier)

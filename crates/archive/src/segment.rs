@@ -78,6 +78,9 @@ pub struct SegmentHead {
     /// The generation that had the newest saved data when this chain began.
     #[prost(uint64, tag = "18")]
     pub saved_generation: u64,
+    /// Whether the cluster may have had later entries at `time`, as during a backlog.
+    #[prost(bool, tag = "19")]
+    pub is_behind: bool,
 }
 
 /// The segments of one chain that a restore replays.

@@ -17,10 +17,17 @@ struct V2Request {
     method: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
     path: Bytes,
+    #[prost(bytes = "bytes", tag = "6")]
+    previous_value: Bytes,
+    #[prost(uint64, tag = "7")]
+    previous_index: u64,
+    #[prost(bool, tag = "12")]
+    is_recursive: bool,
 }
 
 /// Returns a key or a user of the v2 store, as a path of that API. It reads the newest file in
-/// `snapshots`, and the entries after it in `log`. A key that has expired since may still count.
+/// `snapshots`, and the entries after it in `log`. A key that has expired since, or was deleted on
+/// a condition, may still count.
 ///
 /// # Errors
 ///
@@ -36,8 +43,10 @@ pub fn v2_content(snapshots: &Path, log: &Path) -> Result<Option<String>, FileEr
         let Some(path) = str::from_utf8(&request.path).ok().and_then(public_path) else { return };
         match &request.method[..] {
             b"PUT" | b"POST" => _ = paths.insert(path),
-            b"DELETE" => {
+            // The log also has the deletions that were refused.
+            b"DELETE" if request.previous_value.is_empty() && request.previous_index == 0 => {
                 let below = paths.range(format!("{path}/")..format!("{path}0")).cloned();
+                let below = below.filter(|_| request.is_recursive);
                 for deleted in Vec::from_iter(below.chain([path])) {
                     paths.remove(&deleted);
                 }

@@ -139,7 +139,7 @@ Use HTTPS, which accepts any name, or add the name to the accepted host names.
 const WRONG_ORIGIN: &str = "\
 This server refuses the requests of web pages of other origins.
 
-Add the page to the allowed origins (--cors).
+Add the page to the allowed origins (--cors), or the name of this server to the accepted host names.
 ";
 
 const ALLOWED: [(&str, &str); 2] = [

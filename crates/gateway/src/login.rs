@@ -6,7 +6,7 @@ mod passwords;
 pub(crate) mod settings;
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header::{AUTHORIZATION, ORIGIN};
@@ -132,11 +132,18 @@ impl Authenticator {
         if !self.host.users().await?.realm(Api::V3).is_enabled() {
             return Ok(None);
         }
-        // The root of the v2 API has the same name, and its requests must not count as failures.
-        let of_v2 = self.identify_v2(headers, connection).await?;
-        let attempts = connection.get::<LoginQueue>().cloned();
-        let attempts = if of_v2.user == ROOT { None } else { attempts }.unwrap_or_default();
-        let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await;
+        let attempts = connection.get::<LoginQueue>().cloned().unwrap_or_default();
+        let mut history = attempts.0.lock().await;
+        // The root of the v2 API has the same name, and its requests are no failed logins.
+        if !history.begin(Instant::now()) {
+            return Err(Error::Overloaded);
+        }
+        let of_v2 = self.root_with(Api::V2, password.clone()).await;
+        history.succeed();
+        if of_v2.is_some() {
+            return Ok(self.root_with(Api::V3, password).await);
+        }
+        let verified = self.verify(Api::V3, &user, password, &mut history).await;
         Ok(verified.ok().map(|verified| Credentials::password(Api::V3, user, verified.revision)))
     }
 

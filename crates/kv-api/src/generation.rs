@@ -110,8 +110,11 @@ impl Generation {
 /// The revisions that a cluster skips after a loss: five days of 10,000 writes a second.
 pub const LOST_REVISIONS_MAX: u64 = 1 << 32;
 
+/// Those that it skips if a [jump](JumpRequest) follows. A clock passes them in a second.
+pub const GAP_BEFORE_JUMP: u64 = 1 << 20;
+
 /// Returns whether `revision` may be that of a lost write, although the later `known` one is not.
 /// Only a member can tell then.
 pub fn may_be_lost(revision: i64, known: i64) -> bool {
-    revision > 0 && revision < known && known.abs_diff(revision) >= LOST_REVISIONS_MAX / 2
+    revision > 0 && revision < known && known.abs_diff(revision) >= GAP_BEFORE_JUMP / 2
 }

@@ -71,6 +71,7 @@ fn exit_status_of(cause: &StopCause) -> u8 {
     match cause {
         StopCause::Core(_) | StopCause::DataLost { .. } => 5,
         StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_) => 6,
+        StopCause::Folder { .. } => 6,
         _ => 1,
     }
 }

@@ -327,7 +327,7 @@ seed! { in check_permanent: mutant!(M520, self.timer(key, &current)?.is_some(), 
 seed! { in has_other_expiry: Ok(mutant!(M521, one != other, one.is_some() != other.is_some())) }
 
 // members/jumps.rs
-seed! { in jump: mutant!(M529, distance.min(room / 2), 0) }
+seed! { in jump_distance: mutant!(M529, time_us - from, 0) }
 
 // auth/decide.rs
 seed! { in check_lease: mutant!(M530, !is_owner, false) }

@@ -203,7 +203,9 @@ pub mod auth {
 pub mod gateway {
     pub use crate::member::gateway_calls::{MemberFigures, UsedResources};
     #[cfg(feature = "axum")]
-    pub use crate::member::router::connection::{HttpConnection, RunningRequest, WatchedStream};
+    pub use crate::member::router::connection::{HttpConnection, RunningRequest};
+    #[cfg(feature = "axum")]
+    pub use crate::member::router::stream::WatchedStream;
     #[cfg(feature = "axum")]
     pub use crate::member::router::table::ConnectionTable;
     pub use crate::replica::gateway_host::GatewayHost;

@@ -41,9 +41,9 @@ pub struct ReplicaNote {
     /// Whether its data are those of a restore that has not ended.
     #[prost(bool, tag = "12")]
     pub is_restoring: bool,
-    /// The revision up to which it has the writes of the last predecessor; 0 if that is unknown.
-    #[prost(int64, tag = "13")]
-    pub(crate) continued_revision: i64,
+    /// The entry up to which it has the log of the last predecessor; 0 if that is unknown.
+    #[prost(uint64, tag = "13")]
+    pub(crate) continued_index: u64,
 }
 
 /// An address, with the last good records of its name.

@@ -59,8 +59,8 @@ pub(crate) struct Report {
     pub(crate) is_witness: bool,
     /// The clusters that this one has continued.
     pub(crate) predecessors: Vec<u64>,
-    /// The revision up to which it has the writes of the last of them; 0 if that is unknown.
-    pub(crate) continued_revision: i64,
+    /// The entry up to which it has the log of the last of them; 0 if that is unknown.
+    pub(crate) continued_index: u64,
     /// The latest generation of the archive that it knows its cluster to be in.
     pub(crate) generation: Generation,
     pub(crate) members: Vec<KnownMember>,

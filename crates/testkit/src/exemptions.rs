@@ -27,7 +27,6 @@ exemptions! {
     RolesMoved: "a quorum is not set back, because other replicas vote meanwhile",
     EarlyLoss: "fixed members have lost a quorum of their disks, or one that was not recorded",
     GivenUp: "the operator has continued from data that lack an acknowledged write",
-    AheadOfTheClock: "all data are lost soon after two recoveries, so tokens are new but lower",
     Disturbed: "a fault has failed a call, or broken a promise that needs a healthy cluster",
     Repeated: "a write was lost on its way to the leader, and was repeated after a later one",
     Compacted: "a compaction has overtaken a reader",

@@ -159,6 +159,23 @@ fn a_lost_quorum_waits_for_the_order_to_continue() {
 }
 
 #[test]
+fn voters_that_return_after_a_continuation_report_the_writes_that_only_they_have() {
+    let mut fleet = Fleet::running(3);
+    fleet.client(0).put("k", "v").wait().unwrap();
+    fleet.kill(0);
+    // It makes no revision, and the crash keeps it from being known as committed.
+    eventually(|| fleet.client(1).v2().set("/lost", "v").wait(), Result::is_ok).unwrap();
+    (1..3).for_each(|pod| fleet.kill(pod));
+    fleet.start(0);
+    fleet.await_cause(0, |cause| matches!(cause, WaitCause::NoQuorum { .. }));
+    fs::write(fleet.path(0).join("CONTINUE"), "").unwrap();
+    fleet.await_roles([1, 0, 0]);
+    fleet.start(1);
+    let names = || Vec::from_iter(fleet.replica(1).problems().iter().map(Problem::name));
+    eventually(names, |names| names.contains(&"writes_aside"));
+}
+
+#[test]
 fn all_replicas_come_back_at_new_addresses() {
     let mut fleet = Fleet::running(3);
     fleet.client(0).put("k", "v").wait().unwrap();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::Uri;
-use axum::routing::get;
+use axum::routing::{get, post};
 use quorate::{Config, MemoryData, Node};
 use tokio::runtime::Runtime;
 use tower::ServiceExt as _;
@@ -57,8 +57,27 @@ fn a_handler_inside_a_layer_around_its_router_gets_the_address_of_its_caller() {
 #[test]
 fn headers_are_bounded_one_by_one_and_in_sum() {
     let port = crate::ports::free_port();
-    let _runtime = serve(port, Router::new().route("/", get(async || "served")));
-    headers::check_bounds(&format!("127.0.0.1:{port}"), "/");
+    let _runtime =
+        serve(port, Router::new().route("/", get(async || "").post(async |_: String| "")));
+    headers::check_bounds(&format!("127.0.0.1:{port}"), ["/", "/"]);
+}
+
+#[test]
+fn connections_that_are_in_use_stay_open_whatever_they_have_sent() {
+    let port = crate::ports::free_port();
+    let _runtime = serve(port, Router::new().route("/", post(async |_: String| "done")));
+    let streams = Vec::from_iter((0..100).map(|_| connect(port)));
+    let body = " ".repeat(300_000);
+    let request = format!("POST / HTTP/1.1\r\ncontent-length: 300000\r\n\r\n{body}");
+    for mut stream in streams.iter().chain(&streams) {
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = Vec::new();
+        while !response.ends_with(b"done") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap();
+            response.extend(byte);
+        }
+    }
 }
 
 /// The server is this test in another process, which has few descriptors.

@@ -69,7 +69,8 @@ fn count(node: &Node) -> i64 {
 }
 
 fn config(folder: &Path, engine: Engine) -> Config {
-    Config::new(folder.join("data")).engine(engine).request_timeout(TIMEOUT)
+    let config = Config::new(folder.join("data")).engine(engine).request_timeout(TIMEOUT);
+    config.compact_when_full(false)
 }
 
 /// Opens a member of three, each on its own disk.

@@ -1,6 +1,7 @@
 //! The command `archive`.
 
 mod continuing;
+mod unreached;
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,8 +13,8 @@ use quorate::history::At;
 use quorate_archive::{
     Archive, ArchiveError, BackupName, Catalog, OpenArchive, RestorePlan, SegmentKind,
 };
-use serde_json::json;
 
+use self::unreached::{explain, too_early};
 use super::backups::{describe, record, time_text};
 use crate::arguments::archive::{ArchiveAction, ArchiveArguments};
 use crate::failure::Failure;
@@ -71,7 +72,8 @@ pub(super) fn restore(
         _ => ReplayEnd::Never,
     };
     let plan = plan_until(archive, end)?;
-    let restored = PlanReader { archive, plan, end, go_on: &|| Ok(()) }.restore(config, options)?;
+    let restored = PlanReader { archive, plan, end, go_on: &|| Ok(()) }.restore(config, options);
+    let restored = restored.map_err(|error| explain(archive, error))?;
     let obstacle = restored.obstacle;
     let warning = obstacle.iter().map(|it| format!("WARNING: the log leads no further: {it}."));
     let warnings = warning.collect();
@@ -87,7 +89,7 @@ fn end_at(archive: &OpenArchive, time: SystemTime) -> Result<ReplayEnd, Failure>
         let plan = archive.plan_from(backup)?;
         PlanReader { archive, plan, end: ReplayEnd::Never, go_on: &|| Ok(()) }.end_at(time)
     };
-    let newest = newest_before(seconds).ok_or_else(no_earlier_backup)?;
+    let newest = newest_before(seconds).ok_or_else(|| too_early(archive))?;
     // The last writes of a backup get their time mark only after it.
     if let Some(marked) = newest_before(seconds.saturating_sub(MARKED_WITHIN_SECONDS))
         && marked != newest
@@ -95,12 +97,7 @@ fn end_at(archive: &OpenArchive, time: SystemTime) -> Result<ReplayEnd, Failure>
     {
         return Ok(end);
     }
-    Ok(search(newest)?)
-}
-
-fn no_earlier_backup() -> Failure {
-    let failure = Failure::new("the archive has no backup from before that point");
-    failure.advice("`quorate archive list` shows its backups.")
+    search(newest).map_err(|error| explain(archive, error))
 }
 
 /// Creates a data folder from one backup, without the log after it.
@@ -124,7 +121,7 @@ fn plan_until(archive: &OpenArchive, end: ReplayEnd) -> Result<RestorePlan, Fail
         ReplayEnd::Revision(revision) => backup.revision <= revision,
     };
     let catalog = archive.catalog()?;
-    let plan = catalog.plan(is_before).ok_or_else(no_earlier_backup)?;
+    let plan = catalog.plan(is_before).ok_or_else(|| too_early(archive))?;
     let lacks_saved = catalog.heads.values().any(|head| head.saved_revision > plan.revision);
     match (end, catalog.damage) {
         (ReplayEnd::Never, Some(damage)) if lacks_saved => {
@@ -250,14 +247,7 @@ impl From<RestoreError> for Failure {
             RestoreError::Archive(error) => error.into(),
             RestoreError::Backup(error) => error.into(),
             broken @ RestoreError::BrokenLog { .. } => Self::new(broken).advice(TAKE_INTACT),
-            RestoreError::NotReached { revision, time, ref obstacle } => {
-                let saved_at = time_text(time);
-                let mut text = error.to_string();
-                text.extend(saved_at.iter().map(|time| format!(", as of {time}")));
-                text.extend(obstacle.iter().map(|cause| format!(": {cause}")));
-                let details = json!({ "newest_revision": revision, "saved_at": saved_at });
-                Self::new(text).advice(NAME_A_POINT).details(details)
-            }
+            not_reached @ RestoreError::NotReached { .. } => Self::new(not_reached),
         }
     }
 }
@@ -275,8 +265,6 @@ impl From<ArchiveError> for Failure {
 
 const TAKE_INTACT: &str =
     "`restore --until 0s` names the newest revision that is intact, and `--until` takes that one.";
-const NAME_A_POINT: &str = "Give that revision to take what there is. A plain number is a \
-    revision; `date -Ins -d @SECONDS` writes a time.";
 
 /// A leader marks the time of a write within so long.
 const MARKED_WITHIN_SECONDS: u64 = 2;

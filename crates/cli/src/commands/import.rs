@@ -73,9 +73,7 @@ fn open(
         return Err(failure.advice("Use `quorate backup` and `quorate restore` to copy it."));
     }
     let opened = open_etcd(source, arguments.wal_dir.as_deref())?;
-    if source.is_dir() {
-        left_behind::check_folder(arguments, source)?;
-    }
+    left_behind::check_files(arguments, source)?;
     Ok(opened)
 }
 

@@ -27,7 +27,7 @@ fn both_kinds_of_files_are_verified_and_restored_from_paths_and_streams() {
             let output = site.quorate(&line).stdin(File::open(site.path(file)).unwrap()).output();
             assert_contains(&succeeded(&line, &output.unwrap()), &["revision 7"]);
         }
-        for (folder, revisions) in [("path", 108..109), ("stream", 1 << 32..1 << 53)] {
+        for (folder, revisions) in [("path", 108..109), ("stream", 1 << 50..1 << 53)] {
             let node = Node::open(Config::new(site.path(&format!("{file}-{folder}")))).unwrap();
             assert_eq!(node.get("/app/config/color").wait().unwrap().unwrap().value, "green");
             assert!(revisions.contains(&node.put("k", "v").wait().unwrap().header.revision));
@@ -241,5 +241,6 @@ fn the_log_of_an_archive_is_restored_up_to_a_revision_and_given_up_from_outside(
     let restored = site.json(&format!("archive restore archive later --until {}", later[0]));
     assert_eq!(restored["revision"], later[0]);
     let lost = format!("archive restore archive lost --until {}", revisions[2] + 1);
-    site.refuses(&lost, 1, &[&format!("at revision {}", revisions[2])]);
+    let ends = [format!("at revision {}", revisions[2]), format!("on to revision {}", later[1])];
+    site.refuses(&lost, 1, &[&ends[0], &ends[1]]);
 }

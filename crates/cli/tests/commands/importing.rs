@@ -17,14 +17,22 @@ fn the_folder_of_a_killed_etcd_includes_what_only_its_log_has() {
         site.refuses("import etcd data", 1, &["an etcd is running", "give its URL"]);
         let mut client = Client::new(etcd.url());
         client.write(0);
-        let mut v2 = site.command(tools.program().with_file_name("etcdctl"), "--endpoints");
-        v2.args([etcd.url(), "set", "k", "v"]).env("ETCDCTL_API", "2").output().unwrap();
+        for line in ["set k v", "rm k --with-value other"] {
+            let line = format!("--endpoints {} {line}", etcd.url());
+            let mut v2 = site.command(tools.program().with_file_name("etcdctl"), &line);
+            v2.env("ETCDCTL_API", "2").output().unwrap();
+        }
+        for options in ["data", "followed --follow"] {
+            let line = format!("import {} {options}", etcd.url());
+            site.refuses(&line, 1, &["v2 API", "--leave-behind"]);
+        }
         client.grant(77);
         client.put(PutRequest::new("app/last", "acknowledged").lease(77));
-        site.refuses(&format!("import {} data", etcd.url()), 1, &["v2 API", "--leave-behind"]);
         drop(etcd);
 
-        site.refuses("import etcd data", 1, &["v2 API", "--leave-behind"]);
+        for source in ["etcd", "etcd/member/snap/db"] {
+            site.refuses(&format!("import {source} data"), 1, &["v2 API", "--leave-behind"]);
+        }
         let imported = site.json("import etcd data --leave-behind");
         assert!(imported["logged_requests"].as_u64() > Some(0), "{imported}");
         assert!(imported["cluster"].is_string(), "{imported}");

@@ -197,7 +197,8 @@ problems! {
          itself";
     WritesAside: "writes_aside", Warning after 0,
         "Data that a replica has put aside may have acknowledged writes that the cluster lacks",
-        "`quorate dump FOLDER` shows them; put back what is needed, and move that folder away";
+        "`quorate detach-copy FOLDER --yes` and then `quorate dump FOLDER` show them; put back \
+         what is needed, and move that folder away";
 
     // Access
     PlainText: "plain_text", Warning after 0,

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use quorate::auth::PasswordHash;
-use quorate_kv_api::{Api, AuthError, Credentials};
+use quorate_kv_api::{Api, AuthError, Credentials, ROOT};
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;
@@ -37,7 +37,8 @@ impl Authenticator {
         let has_quorum = self.catch_up().await?;
         let state = self.host.users().await.map_err(refusal::status)?;
         let realm = state.realm(api);
-        if !realm.is_enabled() {
+        // While the v3 API requires users, the root of the v2 API has to be known, too.
+        if !realm.is_enabled() && !state.realm(Api::V3).is_enabled() {
             return Err(refusal::auth(AuthError::NotEnabled));
         }
         if !history.begin(Instant::now()) {
@@ -70,6 +71,14 @@ impl Authenticator {
             Some(user) if user.password.is_none() => Status::unknown(NO_PASSWORD),
             _ => refusal::auth(AuthError::LoginFailed),
         })
+    }
+
+    /// Returns the credentials of the root of an API if this is its password. It records nothing.
+    pub(super) async fn root_with(&self, api: Api, password: String) -> Option<Credentials> {
+        let state = self.host.users().await.ok()?;
+        let hash = PasswordHash::from(state.realm(api).user(ROOT)?.password.clone()?);
+        let matches = self.blocking(move || hash.matches(password)).await.ok()?;
+        matches.then(|| Credentials::password(api, ROOT, state.realm(api).revision()))
     }
 
     async fn blocking<T: Send + 'static>(

@@ -133,8 +133,9 @@ impl Service<Request<Incoming>> for RequestHandler {
             && calls::is_call(&request)
             && !request.headers().contains_key(http::header::ORIGIN)
         {
-            // The executor counts the calls of HTTP/2.
-            let is_counted = request.version() >= http::Version::HTTP_2;
+            // The executor counts the calls of HTTP/2, but not their headers.
+            let is_counted = request.version() >= http::Version::HTTP_2
+                && HttpConnection::counted_header_size(&request) == 0;
             return match self.origin.watched.clone().filter(|_| !is_counted) {
                 Some(watched) => run_counted(watched, services.clone(), request),
                 None => services.clone().call(request),

@@ -306,5 +306,6 @@ fn a_lock_does_not_accept_a_key_that_was_created_together_with_another_one() {
 fn headers_are_bounded_one_by_one_and_in_sum() {
     let node = Node::open(Config::in_memory(&MemoryData::new()).memory(headers::BUDGET)).unwrap();
     let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
-    headers::check_bounds(gateway.urls()[0].trim_start_matches("http://"), "/version");
+    let address = gateway.urls()[0].trim_start_matches("http://");
+    headers::check_bounds(address, ["/version", "/v3/lease/timetolive"]);
 }

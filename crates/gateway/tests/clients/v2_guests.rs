@@ -1,7 +1,7 @@
 //! What authentication of the v3 API does to the clients of the v2 API.
 
 use quorate::monitoring::Problem;
-use quorate::{Config, MemoryData, Node};
+use quorate::{Client, Config, MemoryData, Node};
 use quorate_gateway::Gateway;
 
 use crate::TestServer;
@@ -21,6 +21,12 @@ fn ask(url: &str, login: &str, request: &str) -> u16 {
     status(&begin(url, request, &format!("Host: any\r\n{login}"), body).0)
 }
 
+fn await_version_9(db: &Client) {
+    while db.members().wait().expect("it has a quorum").version < 9 {
+        std::thread::yield_now();
+    }
+}
+
 fn has_problem(node: &Node) -> bool {
     node.problems().iter().any(|problem| matches!(problem, Problem::V2Open))
 }
@@ -36,6 +42,7 @@ fn authentication_closes_the_v2_api_until_root_opens_it_or_creates_its_root() {
     for served in both(|gateway| gateway.listen("127.0.0.1:0").with_v2()) {
         let url = served.url();
         assert_eq!(ask(url, GUEST, "PUT /v2/keys/k?value=v"), 201);
+        await_version_9(&served.node);
         enable(&served.node);
         for request in ["GET /v2/keys/k", "GET /v2/keys/k?wait=true", "DELETE /v2/keys/k"] {
             assert_eq!(ask(url, GUEST, request), 401, "{request}");
@@ -62,9 +69,7 @@ fn an_updated_cluster_goes_on_serving_guests_with_a_problem() {
     enable(&node);
     node.close().wait().unwrap();
     let node = Node::open(config).unwrap();
-    while node.members().wait().unwrap().version < 9 {
-        std::thread::yield_now();
-    }
+    await_version_9(&node);
     node.auth().enable().wait().unwrap();
     assert!(!has_problem(&node));
 

@@ -30,8 +30,12 @@ pub enum AuthError {
         /// The first range of the request that is not permitted, and the access that it needs.
         missing: Box<Permission>,
     },
-    /// The caller lacks a permission for a key of a lease. The key is not named.
-    #[error("permission denied: the caller may not {access} all keys of lease {lease}")]
+    /// The caller lacks a permission for a key of a lease, which is not named. Or the lease has no
+    /// keys, and was granted to another caller.
+    #[error(
+        "permission denied: the caller may not {access} all keys of lease {lease}, or that has \
+         none and belongs to another caller"
+    )]
     LeaseDenied {
         /// The lease; 0 if the request is about all leases.
         lease: i64,

@@ -9,6 +9,7 @@ use quorate_kv_api::{
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
+use crate::members::jumps::jump_distance;
 
 impl Execute for MembersFoundRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
@@ -79,17 +80,16 @@ impl Execute for GenerationRequest {
 /// It changes no key, so it makes its revision itself.
 impl Execute for JumpRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
-        let jumps = execution.cluster.members().jumps;
-        if !jumps.is_due {
+        if !execution.cluster.members().awaits_jump {
             return Ok(execution.header());
         }
-        let (distance, jumps) = jumps.jump(execution.head.revision, self.time_us);
+        let distance = jump_distance(execution.head.revision.unsigned_abs(), self.time_us);
         let head = execution.head.after_gap(distance)?;
         if execution.cluster.replay_end.is_some_and(|end| head.revision > end) {
             return Err(KvError::Frozen.into());
         }
-        execution.cluster.members_mut().jumps = jumps;
-        execution.v2.jump(distance);
+        execution.cluster.members_mut().awaits_jump = false;
+        execution.v2.jump(self.time_us);
         execution.jumped = Some(head);
         Ok(ResponseHeader::at(head.revision))
     }

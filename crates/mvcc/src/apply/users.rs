@@ -2,7 +2,7 @@
 //! to log in to clear one.
 
 use quorate_kv_api::{
-    Api, AuthAction, AuthChange, DeleteRangeRequest, ResponseHeader, SetLimitsRequest,
+    Api, AuthAction, AuthChange, AuthStep, DeleteRangeRequest, ResponseHeader, SetLimitsRequest,
 };
 use quorate_types::since;
 
@@ -12,9 +12,11 @@ use crate::apply::idempotency::results_prefix;
 
 impl Execute for AuthChange {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
+        let deletes = |step: &&AuthStep| step.action() == AuthAction::DeleteUser;
+        let deleted = self.steps.iter().filter(deletes).filter(|_| self.api() == Api::V3);
         // This comes first, because only the keys are taken back if the change is refused.
-        if self.api() == Api::V3 && execution.follows(since::DELETED_RESULTS) {
-            for step in self.steps.iter().filter(|step| step.action() == AuthAction::DeleteUser) {
+        if execution.follows(since::DELETED_RESULTS) {
+            for step in deleted.clone() {
                 DeleteRangeRequest::prefix(results_prefix(&step.user)).execute(execution)?;
             }
         }
@@ -23,6 +25,7 @@ impl Execute for AuthChange {
         }
         let version = execution.cluster.members().version();
         execution.cluster.auth.change(self, version)?;
+        deleted.for_each(|step| execution.changeset.leases.disown(&step.user));
         Ok(execution.header())
     }
 

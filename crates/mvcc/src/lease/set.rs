@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::{Caller, Constraint};
 use quorate_storage::{StorageError, WriteBatch};
 use quorate_types::{LogIndex, SplitMix64};
 
@@ -44,6 +45,15 @@ impl LeaseSet {
     /// Records the owner of a lease that was just created.
     pub(crate) fn set_owner(&mut self, id: i64, owner: LeaseOwner) {
         self.owners.insert(id, owner);
+    }
+
+    /// Takes its leases from a user that is deleted, so that no new one of that name gets them.
+    pub(crate) fn disown(&mut self, user: &str) {
+        let user = Constraint::User(user.to_owned());
+        for (id, owner) in self.owners.iter_mut().filter(|(_, owner)| owner.has(&user)) {
+            *owner = LeaseOwner::of(&Caller::application());
+            self.touched.insert(*id);
+        }
     }
 
     pub(crate) fn count(&self) -> usize {

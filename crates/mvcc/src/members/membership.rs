@@ -14,7 +14,6 @@ use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};
 use quorate_types::since;
 
 use crate::members::id_series::IdSeriesList;
-use crate::members::jumps::JumpRecord;
 use crate::{META, StoreError};
 
 /// The key of the members in the table `meta`.
@@ -36,7 +35,7 @@ pub struct Members {
     pub(crate) lineage: Lineage,
     pub(crate) generation: Generation,
     pub(crate) id_series: IdSeriesList,
-    pub(crate) jumps: JumpRecord,
+    pub(crate) awaits_jump: bool,
 }
 
 /// A removed member. Its id is never reused.
@@ -86,8 +85,8 @@ struct MembersRecord {
     generation: Option<Generation>,
     #[prost(message, optional, tag = "8")]
     id_series: Option<IdSeriesList>,
-    #[prost(message, optional, tag = "9")]
-    jumps: Option<JumpRecord>,
+    #[prost(bool, tag = "9")]
+    awaits_jump: bool,
 }
 
 impl Members {
@@ -115,7 +114,7 @@ impl Members {
             lineage,
             generation,
             id_series,
-            jumps,
+            awaits_jump,
         } = MembersRecord::decode(record).map_err(|_| "record is not a list of members")?;
         let is_ascending = members.is_sorted_by(|one, other| one.id < other.id);
         if members.iter().any(|member| member.id == 0) || !is_ascending {
@@ -132,7 +131,7 @@ impl Members {
             lineage,
             generation: generation.unwrap_or_default(),
             id_series: id_series.unwrap_or_default(),
-            jumps: jumps.unwrap_or_default(),
+            awaits_jump,
         })
     }
 
@@ -146,7 +145,7 @@ impl Members {
             lineage: self.lineage.tip().map(|_| self.lineage.record(ERAS_MAX)),
             generation: Some(self.generation).filter(|it| *it != Generation::default()),
             id_series: Some(self.id_series.clone()).filter(|all| *all != IdSeriesList::default()),
-            jumps: Some(self.jumps).filter(|jumps| *jumps != JumpRecord::default()),
+            awaits_jump: self.awaits_jump,
         };
         record.encode_to_vec()
     }
@@ -212,7 +211,7 @@ impl Members {
 
     /// Returns whether the revision has to jump before the next write. Not for applications.
     pub fn awaits_jump(&self) -> bool {
-        self.jumps.is_due
+        self.awaits_jump
     }
 
     /// Records the bootstrap members, unless the membership is already recorded.
@@ -250,7 +249,7 @@ impl Members {
         id_series.is_open = false;
         Self {
             id_series,
-            jumps: self.jumps,
+            awaits_jump: self.awaits_jump,
             members,
             removed,
             bootstrap_ids,

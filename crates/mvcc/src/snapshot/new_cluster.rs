@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::generation::Generation;
+use quorate_kv_api::generation::{GAP_BEFORE_JUMP, Generation, LOST_REVISIONS_MAX};
 use quorate_kv_api::{Member, prefix_end};
 use quorate_storage::{Direction, Engine, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term, since};
@@ -33,10 +33,10 @@ pub struct NewCluster {
     pub members: Vec<Member>,
     /// The same membership, encoded for consensus.
     pub membership: Bytes,
-    /// The number of revisions that it skips. Below cluster version 8, all earlier ones then count
-    /// as compacted.
+    /// The number of revisions that it [skips](Self::skipped_at). Below cluster version 8, all
+    /// earlier ones then count as compacted.
     pub revision_bump: u64,
-    /// Whether writes may have been lost. From version 9 on, its revision then jumps once more.
+    /// Whether writes may have been lost. The bump then includes [`LOST_REVISIONS_MAX`].
     pub follows_loss: bool,
     /// The cluster version that it has at least.
     pub version_min: u32,
@@ -46,6 +46,20 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
+    /// Returns how many revisions a state of this cluster version skips at once.
+    ///
+    /// A jump by the time of day replaces most of the fixed gap. The whole gap would take it 72
+    /// minutes ahead of the clock, and a recovery from older data in that time would begin lower.
+    pub fn skipped_at(&self, version: u32) -> u64 {
+        let replaced =
+            if self.jumps_at(version) { LOST_REVISIONS_MAX - GAP_BEFORE_JUMP } else { 0 };
+        self.revision_bump.saturating_sub(replaced)
+    }
+
+    fn jumps_at(&self, version: u32) -> bool {
+        self.follows_loss && version.max(self.version_min) >= since::TIMED_JUMPS
+    }
+
     /// Converts the tables of an engine into those of this cluster.
     pub(crate) fn convert(
         &self,
@@ -94,13 +108,14 @@ impl NewCluster {
         let applied = Self::start(head.applied);
         let mut members =
             members.succeeded_by(&self.members, applied.index.get(), self.version_min);
+        let skipped = self.skipped_at(members.version());
         let head = if members.version() >= since::SEGMENTS {
-            head.after_gap(self.revision_bump)?
+            head.after_gap(skipped)?
         } else {
-            head.bumped(self.revision_bump)?
+            head.bumped(skipped)?
         };
         let head = Head { applied, ..head };
-        members.jumps.is_due |= self.follows_loss && members.version() >= since::TIMED_JUMPS;
+        members.awaits_jump |= self.jumps_at(members.version());
         if !generation.is_open() {
             members.freeze(generation);
         }
@@ -114,7 +129,7 @@ impl NewCluster {
         });
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
         if let Some(v2) = before.get(V2_KEY) {
-            let v2 = V2Head::load(Some(v2.clone()))?.bumped(self.revision_bump);
+            let v2 = V2Head::load(Some(v2.clone()))?.bumped(skipped);
             put(V2_KEY, v2.encode_to_vec().into());
         }
         put(FORMAT_KEY, meta::members_format(members.version()));

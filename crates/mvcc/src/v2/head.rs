@@ -61,9 +61,11 @@ impl V2Head {
     /// Returns the head with a later index and no history, so that watchers never see the index
     /// decrease.
     pub(crate) fn bumped(self, by: u64) -> Self {
-        if by == 0 || self == Self::FRESH {
-            return self;
-        }
+        if by == 0 || self == Self::FRESH { self } else { self.skipping(by) }
+    }
+
+    /// Does the same for a store without any write, too.
+    pub(crate) fn skipping(self, by: u64) -> Self {
         let index = self.index.saturating_add(by).min(INDEX_MAX - 1);
         Self { index, oldest: index + 1, history_size: 0, ..self }
     }

@@ -9,6 +9,7 @@ use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::lease::Lease;
+use crate::members::jumps::jump_distance;
 use crate::tables::shared::SharedTables;
 use crate::v2::head::{V2_KEY, V2Head, V2History};
 use crate::v2::paths::node_key;
@@ -90,10 +91,9 @@ impl V2Writer {
     }
 
     /// Skips indexes after a loss. The restore has removed all events.
-    pub(crate) fn jump(&mut self, distance: u64) {
-        let head = self.head.bumped(distance);
-        self.has_jumped |= head != self.head;
-        self.head = head;
+    pub(crate) fn jump(&mut self, time_us: u64) {
+        self.head = self.head.skipping(jump_distance(self.head.index, time_us));
+        self.has_jumped = true;
     }
 
     /// Records an event and increases the index.

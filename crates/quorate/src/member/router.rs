@@ -3,6 +3,7 @@
 mod bodies;
 pub(crate) mod connection;
 mod listener;
+pub(crate) mod stream;
 pub(crate) mod table;
 
 use std::future::IntoFuture as _;
@@ -32,8 +33,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use self::connection::WatchedStream;
 use self::listener::{HttpCaller, LimitedListener};
+use self::stream::WatchedStream;
 use crate::config::route::RouteExposure;
 use crate::data::descriptors::Share;
 use crate::error::Error;

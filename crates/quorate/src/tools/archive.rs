@@ -122,7 +122,7 @@ impl PlanReader<'_> {
         let (_, trace) = Replay::new(self, applied, None).searching(search).run()?;
         let search = trace.search.as_ref().expect("the replay has searched");
         search.end(&self.archive.catalog()?).ok_or_else(|| {
-            let revision = trace.parts.last().map_or(0, |part| part.revision);
+            let revision = search.saved_revision();
             RestoreError::NotReached { revision, time: search.saved_at(), obstacle: trace.obstacle }
         })
     }

@@ -104,8 +104,8 @@ struct ReportMessage {
     archive_id: u32,
     #[prost(uint32, tag = "46")]
     lease_seconds: u32,
-    #[prost(int64, tag = "47")]
-    continued_revision: i64,
+    #[prost(uint64, tag = "47")]
+    continued_index: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -176,7 +176,7 @@ fn message_of(report: Report, verdict: Option<Verdict>) -> ReportMessage {
         zone: report.zone,
         cluster: report.cluster,
         predecessors: report.predecessors,
-        continued_revision: report.continued_revision,
+        continued_index: report.continued_index,
         member: report.member,
         term: report.term,
         index: report.index,
@@ -216,7 +216,7 @@ fn report_of(message: ReportMessage) -> Report {
         zone: message.zone,
         cluster: message.cluster,
         predecessors: message.predecessors,
-        continued_revision: message.continued_revision,
+        continued_index: message.continued_index,
         member: message.member,
         term: message.term,
         index: message.index,

@@ -177,8 +177,11 @@ impl Supervisor {
             note.add_predecessors([self.own.cluster]);
             notice = REPORTS_WITHIN;
         }
-        if self.state.is_running() && !is_side_of_fork {
-            note.continued_revision = self.archive.revision;
+        if self.state.is_running()
+            && !is_side_of_fork
+            && let Ok(view) = step.host.view()
+        {
+            note.continued_index = view.consensus.applied.index.get();
         }
         let assumes_no_leader = !self.is_led(step.now) && !is_side_of_fork;
         let is_empty = self.own.is_empty() || (is_blank && self.put_aside(Disposal::Blank, step));

@@ -191,7 +191,7 @@ impl Supervisor {
         let note = ReplicaNote {
             cluster: self.note.cluster,
             predecessors: self.note.predecessors.clone(),
-            continued_revision: self.note.continued_revision,
+            continued_index: self.note.continued_index,
             generation: self.note.generation,
             ..ReplicaNote::default()
         };

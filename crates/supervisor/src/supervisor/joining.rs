@@ -107,8 +107,10 @@ impl Supervisor {
         let Some(successor) = successor.cloned() else { return };
         if !self.own.is_empty() {
             warn!(replica = successor.name, "the cluster continues from other data");
-            let is_behind =
-                self.state.is_running() && self.archive.revision <= successor.continued_revision;
+            // Any later entry may be an acknowledged write, also one that is not applied here.
+            let is_behind = self.state.is_running()
+                && successor.predecessors.last() == Some(&self.own.cluster)
+                && self.own.index <= successor.continued_index;
             if !self.put_aside(if is_behind { Disposal::Spare } else { Disposal::Keep }, step) {
                 return;
             }
@@ -123,7 +125,7 @@ impl Supervisor {
         let mut note = ReplicaNote {
             cluster: other.cluster,
             generation: other.generation,
-            continued_revision: other.continued_revision,
+            continued_index: other.continued_index,
             ..ReplicaNote::default()
         };
         note.add_predecessors(other.predecessors.iter().copied());

@@ -54,7 +54,7 @@ impl Supervisor {
         own.is_witness = own.knows_cluster() && own.cluster == self.note.cluster;
         let note = self.continuation.note().unwrap_or(&self.note);
         own.predecessors.clone_from(&note.predecessors);
-        own.continued_revision = note.continued_revision;
+        own.continued_index = note.continued_index;
         own.pact.clone_from(&self.note.pact);
     }
 

@@ -25,6 +25,7 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("auth::with_cost", LOCAL),
     exempt("auth::matches", LOCAL),
     exempt("auth::admit_v2_guests", "only the gateway has guests, and its tests call this"),
+    exempt("write_order::wait_for_unsent_writes", OF_NODE),
     exempt("known::current", OF_BACKENDS),
     exempt("lazy_request::steps", OF_BACKENDS),
     exempt("pending::observed_by", OF_BACKENDS),

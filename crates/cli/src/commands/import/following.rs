@@ -16,9 +16,9 @@ use crate::source::{Scratch, as_url};
 
 /// The parts of an import that outlive a connection.
 struct LiveImport<'a> {
+    arguments: &'a arguments::Import,
     config: Config,
     scratch: &'a Scratch,
-    is_switch: bool,
     out: &'a mut Output,
     /// The number of attempts in a row that have failed.
     failures: u32,
@@ -39,8 +39,7 @@ pub(super) fn run(
     let config = arguments.member.config(data);
     let mut import = Import::resume(&config)?;
     let mut remote = Remote::connect(url, &arguments.access)?;
-    let mut following =
-        LiveImport { config, scratch, is_switch: arguments.switch, out, failures: 0 };
+    let mut following = LiveImport { arguments, config, scratch, out, failures: 0 };
     let mut attempt = following.attempt(&mut import, &remote);
     let hash = loop {
         match attempt {
@@ -50,9 +49,6 @@ pub(super) fn run(
         attempt = remote.reconnect().and_then(|()| following.attempt(&mut import, &remote));
     };
     let import = import.expect("a successful attempt leaves an import");
-    if !import.has_own_rows()? {
-        left_behind::check_cluster(arguments, &remote)?;
-    }
     let revision = import.finish()?.revision;
     let text =
         format!("switched: {} is complete at revision {revision}, hash {hash}", data.display());
@@ -84,8 +80,11 @@ impl LiveImport<'_> {
                 import.insert(Import::begin(&mut file, &self.config, &options)?)
             }
         };
+        if !import.has_own_rows().map_err(Failure::from)? {
+            left_behind::check_cluster(self.arguments, remote)?;
+        }
         let mut replica = Replica::new(import, remote)?;
-        if self.is_switch {
+        if self.arguments.switch {
             self.switch(&mut replica, remote)
         } else {
             self.follow(&mut replica, remote)
@@ -102,7 +101,7 @@ impl LiveImport<'_> {
         self.failures = self.failures.saturating_add(1);
         let is_overtaken = is_overtaken(&stop);
         // During the switch, an operator waits and the applications are down.
-        let may_retry = !self.is_switch || self.failures <= SWITCH_ATTEMPTS_MAX;
+        let may_retry = !self.arguments.switch || self.failures <= SWITCH_ATTEMPTS_MAX;
         let is_final = !(is_overtaken || stop.is_temporary()) || !may_retry;
         let failure = remote.failure(stop);
         if is_final {

@@ -11,13 +11,14 @@ use crate::progress::ShownFile;
 use crate::remote::Remote;
 use crate::source::member_folder;
 
-/// Checks the data folder of a stopped etcd.
-pub(super) fn check_folder(arguments: &Import, folder: &Path) -> Result<(), Failure> {
-    if arguments.leave_behind {
+/// Checks the data folder of a stopped etcd, or the one around its database.
+pub(super) fn check_files(arguments: &Import, source: &Path) -> Result<(), Failure> {
+    let around = source.ancestors().nth(2).filter(|_| source.ends_with("snap/db"));
+    let member = around.map_or_else(|| member_folder(source), Path::to_owned);
+    let log = arguments.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+    if arguments.leave_behind || !member.join("snap").is_dir() || !log.is_dir() {
         return Ok(());
     }
-    let member = member_folder(folder);
-    let log = arguments.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
     match v2_content(&member.join("snap"), &log)? {
         Some(path) => Err(refusal(&format!("data of the v2 API, such as {path:?}"))),
         None => Ok(()),

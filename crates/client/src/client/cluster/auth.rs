@@ -305,8 +305,8 @@ impl Auth {
     ///
     /// # Errors
     ///
-    /// [`Error::Recipe`] for a prefix that ends in a letter or a digit, and the errors of
-    /// [`Self::grant_partial`].
+    /// [`Error::Recipe`](crate::Error::Recipe) for a prefix that ends in a letter or a digit, and
+    /// the errors of [`Self::grant_partial`].
     pub fn grant(&self, role: &str, permission: Permission) -> Pending<()> {
         let is_prefix = permission.range_end == prefix_end(&permission.key);
         if is_prefix && Prefix::ends_within_name(&permission.key) {

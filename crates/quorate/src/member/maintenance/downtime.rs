@@ -62,7 +62,7 @@ impl Maintenance {
         if self.reader.members().awaits_jump() {
             drop(ticker);
             if leads {
-                self.downtime.propose_jump(member, now);
+                self.downtime.propose_jump(member, self.reader.revision(), now);
             }
             return now + LOOK_INTERVAL;
         }
@@ -108,11 +108,14 @@ impl DowntimeMaintenance {
     }
 
     /// Proposes the jump of the revision, which has to precede each write after a loss.
-    fn propose_jump(&mut self, member: &Member, now: Instant) {
-        if now >= self.next_jump {
+    fn propose_jump(&mut self, member: &Member, revision: i64, now: Instant) {
+        let others = Vec::from_iter(member.other_clocks().into_iter().map(|(_, time)| time));
+        let time_us = TimeMark::micros(clocks::agreed(member.time_of_day(), &others));
+        // Right after another recovery the revision is ahead of the clock, which would then count
+        // as wrong.
+        let lead = Duration::from_micros(revision.unsigned_abs().saturating_sub(time_us));
+        if now >= self.next_jump && (lead.is_zero() || lead > AWAITED_LEAD_MAX) {
             self.next_jump = now + JUMP_INTERVAL;
-            let others = Vec::from_iter(member.other_clocks().into_iter().map(|(_, time)| time));
-            let time_us = TimeMark::micros(clocks::agreed(member.time_of_day(), &others));
             // Only the first one has an effect.
             let _abandoned = member.propose(&JumpRequest { time_us }.into(), CHORE_TIMEOUT);
         }
@@ -146,3 +149,4 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 const FROZEN_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const INQUIRY_INTERVAL: Duration = Duration::from_millis(50);
 const JUMP_INTERVAL: Duration = Duration::from_millis(250);
+const AWAITED_LEAD_MAX: Duration = Duration::from_secs(3);

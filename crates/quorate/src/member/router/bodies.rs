@@ -11,13 +11,44 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use super::connection::{HttpConnection, RunningRequest};
 
 pub(super) struct RequestBody {
-    pub(super) body: Body,
-    pub(super) connection: Arc<HttpConnection>,
+    body: Body,
+    /// `None` after the end.
+    connection: Option<Arc<HttpConnection>>,
 }
 
 pub(super) struct ResponseBody {
     pub(super) body: Body,
-    pub(super) _running: RunningRequest,
+    pub(super) running: Arc<RunningRequest>,
+    pub(super) is_http1: bool,
+}
+
+/// Bytes that may wait for the window of HTTP/2 after their body has ended.
+struct UnsentData {
+    data: Bytes,
+    _running: Arc<RunningRequest>,
+}
+
+impl RequestBody {
+    pub(super) fn new(body: Body, connection: Arc<HttpConnection>) -> Self {
+        Self { body, connection: Some(connection) }
+    }
+
+    fn end(&mut self) {
+        self.connection.take().inspect(|connection| connection.note_body_end());
+    }
+}
+
+/// A handler may ignore its body.
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl AsRef<[u8]> for UnsentData {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 impl HttpBody for RequestBody {
@@ -28,11 +59,12 @@ impl HttpBody for RequestBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        if frame.is_none() || self.body.is_end_stream() {
-            self.connection.note_body_end();
+        let polled = Pin::new(&mut self.body).poll_frame(context);
+        if matches!(polled, Poll::Ready(None)) || self.body.is_end_stream() {
+            self.end();
         }
-        Poll::Ready(frame)
+        self.connection.as_ref().inspect(|it| it.note_body_wait(polled.is_pending()));
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
@@ -52,7 +84,12 @@ impl HttpBody for ResponseBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if self.is_http1 {
+            return Poll::Ready(frame);
+        }
+        let hold = |data| Bytes::from_owner(UnsentData { data, _running: self.running.clone() });
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(hold))))
     }
 
     fn is_end_stream(&self) -> bool {

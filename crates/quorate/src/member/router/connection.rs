@@ -3,8 +3,7 @@
 //! The header timeout of hyper would also close each unused keep-alive connection, and a load
 //! balancer that sends a request at that moment reports an error to its caller.
 
-use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -12,11 +11,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, Version, header};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::bodies::{RequestBody, ResponseBody};
@@ -35,11 +32,17 @@ struct HttpActivity {
     since: Instant,
     /// The requests whose responses have not ended.
     running: usize,
+    /// Whether a request of HTTP/1 has no response yet, and waits for its body.
+    awaits_body: bool,
+    /// Whether the last request has got the head of its response.
+    has_responded: bool,
+    /// The protocol of its requests; `None` before the first.
+    is_http1: Option<bool>,
     /// Whether bytes wait for the client.
     is_sending: bool,
     /// The bytes that have arrived without a running request, since the last request or write.
     header_size: usize,
-    /// The most bytes that the server has had to hold at once. It keeps that buffer.
+    /// The longest header that the server has had to hold. It keeps that buffer.
     buffered_max: usize,
     reader: Option<Waker>,
 }
@@ -55,12 +58,31 @@ enum HttpPhase {
     Closed,
 }
 
+/// A connection that could give way.
+pub(super) struct Idleness {
+    pub(super) size: usize,
+    pub(super) since: Instant,
+    pub(super) standing: IdleStanding,
+}
+
+/// The order in which connections give way.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum IdleStanding {
+    Stale,
+    Recent,
+    /// It has had no time to send its request, and takes no more than any connection.
+    New,
+}
+
 impl HttpConnection {
     pub(super) fn new(table: Arc<ConnectionTable>) -> Self {
         let activity = HttpActivity {
             phase: HttpPhase::AwaitingHeader,
             since: Instant::now(),
             running: 0,
+            awaits_body: false,
+            has_responded: false,
+            is_http1: None,
             is_sending: false,
             header_size: 0,
             buffered_max: 0,
@@ -73,6 +95,7 @@ impl HttpConnection {
     pub(super) fn close_if_idle(&self, is_full: bool) {
         let activity = self.activity.lock();
         let limit = match activity.phase {
+            _ if activity.awaits_body && !is_full => return,
             HttpPhase::AwaitingHeader if is_full => HEADER_TIMEOUT_WHEN_FULL,
             HttpPhase::AwaitingHeader => HEADER_TIMEOUT,
             HttpPhase::BetweenRequests | HttpPhase::Unknown if is_full => IDLE_TIMEOUT_WHEN_FULL,
@@ -96,26 +119,35 @@ impl HttpConnection {
         }
     }
 
-    /// Returns the memory that counts for the room of its server, and since when it could give way.
-    pub(super) fn memory(&self) -> (usize, Option<Instant>) {
+    /// Returns what it takes without doing any work; `None` while it is in use.
+    pub(super) fn idleness(&self) -> Option<Idleness> {
         let activity = self.activity.lock();
-        if activity.phase == HttpPhase::Closed {
-            return (0, None);
-        }
-        // The rest of a connection that works is a cost of that work.
-        if !activity.is_idle() {
-            return (activity.buffer_size(), None);
-        }
-        let is_new = activity.buffer_size() == 0 && activity.since.elapsed() < FIRST_REQUEST_WITHIN;
-        (CONNECTION_SIZE + activity.buffer_size(), (!is_new).then_some(activity.since))
+        let idle_for = activity.since.elapsed();
+        let is_unused = activity.is_http1.is_none() && activity.buffer_size() == 0;
+        let standing = match is_unused {
+            true if idle_for < FIRST_REQUEST_WITHIN => IdleStanding::New,
+            false if idle_for < NEXT_REQUEST_WITHIN => IdleStanding::Recent,
+            _ => IdleStanding::Stale,
+        };
+        let size = CONNECTION_SIZE + activity.buffer_size();
+        let counts = activity.is_idle() && activity.phase != HttpPhase::Closed;
+        counts.then_some(Idleness { size, since: activity.since, standing })
     }
 
     /// Notes a call of HTTP/2, which lasts until the result is dropped.
     pub fn begin_call(self: &Arc<Self>) -> RunningRequest {
-        RunningRequest::begin(self.clone(), false)
+        RunningRequest::begin(self.clone(), false, 0)
     }
 
-    /// Runs a request, which counts until the body of its response has ended.
+    /// Returns the part of a request's header that counts for the room of its server.
+    pub fn counted_header_size<B>(request: &Request<B>) -> usize {
+        let fields = request.headers().iter().map(|(name, it)| name.as_str().len() + it.len());
+        let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+        (target + fields.sum::<usize>()).saturating_sub(SMALL_HEADER_SIZE)
+    }
+
+    /// Runs a request, which counts until its response has left. One with a large header is refused
+    /// while too many others run.
     pub async fn run<F: Future<Output = Response>>(
         self: Arc<Self>,
         mut request: Request,
@@ -123,33 +155,81 @@ impl HttpConnection {
     ) -> Response {
         let is_http1 = request.version() < Version::HTTP_2;
         let is_tunnel = request.method() == Method::CONNECT;
-        let has_body = !request.body().is_end_stream();
-        let running = RunningRequest::begin(self.clone(), is_http1 && !has_body);
-        if is_http1 && has_body {
+        // The buffer of HTTP/1 doubles its size.
+        let header_size = Self::counted_header_size(&request) << u8::from(is_http1);
+        let is_admitted = self.table.hold_header(header_size);
+        let held = if is_admitted { header_size } else { 0 };
+        let running = RunningRequest::begin(self.clone(), is_http1, held);
+        if is_http1 && !request.body().is_end_stream() {
+            self.activity.lock().phase = HttpPhase::Unknown;
             let connection = self.clone();
-            request = request.map(|body| Body::new(RequestBody { body, connection }));
+            request = request.map(|body| Body::new(RequestBody::new(body, connection)));
         }
-        let mut response = handle(request).await;
+        let mut response = match is_admitted {
+            true => handle(request).await,
+            false => (StatusCode::SERVICE_UNAVAILABLE, NO_ROOM).into_response(),
+        };
         let status = response.status();
-        if status == StatusCode::SWITCHING_PROTOCOLS || (is_tunnel && status.is_success()) {
-            self.activity.lock().phase = HttpPhase::Upgraded;
-        } else if is_http1 && self.table.is_full() {
+        let is_upgrade =
+            status == StatusCode::SWITCHING_PROTOCOLS || (is_tunnel && status.is_success());
+        let mut activity = self.activity.lock();
+        activity.has_responded = true;
+        activity.awaits_body = false;
+        if is_upgrade {
+            activity.phase = HttpPhase::Upgraded;
+        } else if is_http1 && (self.table.is_full() || !is_admitted) {
             // Busy connections take turns with those that wait.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        response.map(|body| Body::new(ResponseBody { body, _running: running }))
+        drop(activity);
+        let running = Arc::new(running);
+        response.map(|body| Body::new(ResponseBody { body, running, is_http1 }))
+    }
+
+    /// Notes whether a handler waits for bytes of its body.
+    pub(super) fn note_body_wait(&self, waits: bool) {
+        let mut activity = self.activity.lock();
+        activity.awaits_body = waits && !activity.has_responded;
     }
 
     /// Notes the end of a request's body, after which a header comes.
     pub(super) fn note_body_end(&self) {
         let mut activity = self.activity.lock();
+        activity.awaits_body = false;
         if activity.phase == HttpPhase::Unknown {
             activity.phase = HttpPhase::BetweenRequests;
         }
     }
 
+    /// Notes the result of a write, and returns it.
+    pub(super) fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        let mut activity = self.activity.lock();
+        activity.is_sending = written.is_pending();
+        if written.is_ready() {
+            activity.since = Instant::now();
+            activity.header_size = 0;
+            // Only HTTP/2 and TLS send before a request.
+            if activity.phase == HttpPhase::AwaitingHeader && activity.is_http1.is_none() {
+                activity.phase = HttpPhase::Unknown;
+            }
+        }
+        written
+    }
+
+    /// Lets a read wait, unless the connection has had to give way.
+    pub(super) fn await_bytes(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
+        let mut activity = self.activity.lock();
+        if activity.phase == HttpPhase::Closed {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        if !activity.reader.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
+            activity.reader = Some(context.waker().clone());
+        }
+        Poll::Pending
+    }
+
     /// Notes bytes that have arrived, or refuses them.
-    fn note_read(&self, size: usize) -> io::Result<()> {
+    pub(super) fn note_read(&self, size: usize) -> io::Result<()> {
         let mut activity = self.activity.lock();
         match activity.phase {
             HttpPhase::BetweenRequests => {
@@ -160,16 +240,17 @@ impl HttpConnection {
             HttpPhase::Upgraded => return Ok(()),
             HttpPhase::AwaitingHeader | HttpPhase::Closed => {}
         }
-        if activity.running == 0 {
+        // The library of HTTP/2 bounds the headers that it holds.
+        if activity.running == 0 && activity.is_http1 != Some(false) {
             activity.header_size = activity.header_size.saturating_add(size);
         }
         let before = activity.buffer_size();
-        activity.buffered_max = activity.buffered_max.max(activity.header_size).max(size);
+        activity.buffered_max = activity.buffered_max.max(activity.header_size);
         let growth = activity.buffer_size() - before;
         let header_size_max = match activity.phase {
             HttpPhase::AwaitingHeader => HEADER_SIZE_MAX,
             // A short request that has arrived meanwhile is still served.
-            HttpPhase::Closed => FIRST_BUFFER_SIZE,
+            HttpPhase::Closed => READ_SIZE_MAX,
             _ => usize::MAX,
         };
         // The last read may have the start of a body, too.
@@ -193,12 +274,14 @@ impl std::fmt::Debug for HttpConnection {
 
 impl HttpActivity {
     fn is_idle(&self) -> bool {
-        self.running == 0 && !self.is_sending && self.phase != HttpPhase::Upgraded
+        (self.running == 0 || self.awaits_body)
+            && !self.is_sending
+            && self.phase != HttpPhase::Upgraded
     }
 
     /// Returns by how much the server's buffer has grown. It doubles its size.
     fn buffer_size(&self) -> usize {
-        if self.buffered_max < FIRST_BUFFER_SIZE {
+        if self.buffered_max <= READ_SIZE_MAX {
             return 0;
         }
         2 * self.buffered_max.min(BUFFER_SIZE_MAX)
@@ -207,119 +290,40 @@ impl HttpActivity {
 
 /// A request whose response has not ended. Applications must not use it.
 #[derive(Debug)]
-pub struct RunningRequest(Arc<HttpConnection>);
+pub struct RunningRequest {
+    connection: Arc<HttpConnection>,
+    /// The room that its header holds.
+    header_size: usize,
+}
 
 impl RunningRequest {
-    fn begin(connection: Arc<HttpConnection>, is_complete: bool) -> Self {
+    fn begin(connection: Arc<HttpConnection>, is_http1: bool, header_size: usize) -> Self {
         let mut activity = connection.activity.lock();
         activity.running += 1;
         activity.header_size = 0;
+        activity.has_responded = false;
+        activity.is_http1 = Some(is_http1);
+        if !is_http1 {
+            activity.buffered_max = 0;
+        }
         activity.phase = match activity.phase {
             HttpPhase::Upgraded => HttpPhase::Upgraded,
-            _ if is_complete => HttpPhase::BetweenRequests,
+            _ if is_http1 => HttpPhase::BetweenRequests,
             _ => HttpPhase::Unknown,
         };
         drop(activity);
-        Self(connection)
+        Self { connection, header_size }
     }
 }
 
 impl Drop for RunningRequest {
     fn drop(&mut self) {
-        let mut activity = self.0.activity.lock();
+        if self.header_size > 0 {
+            self.connection.table.release_header(self.header_size);
+        }
+        let mut activity = self.connection.activity.lock();
         activity.running -= 1;
         activity.since = Instant::now();
-    }
-}
-
-/// A stream whose reads fail once its connection has had to give way. Applications must not use
-/// it.
-#[derive(Debug)]
-pub struct WatchedStream<S> {
-    pub(super) stream: S,
-    pub(super) connection: Arc<HttpConnection>,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl<S> WatchedStream<S> {
-    /// Wraps the stream of a connection, which keeps its permit.
-    pub fn new(
-        stream: S,
-        connection: Arc<HttpConnection>,
-        permit: Option<OwnedSemaphorePermit>,
-    ) -> Self {
-        Self { stream, connection, _permit: permit }
-    }
-
-    fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        let mut activity = self.connection.activity.lock();
-        activity.is_sending = written.is_pending();
-        if written.is_ready() {
-            activity.since = Instant::now();
-            activity.header_size = 0;
-            // Only HTTP/2 and TLS send before a request.
-            if activity.phase == HttpPhase::AwaitingHeader {
-                activity.phase = HttpPhase::Unknown;
-            }
-        }
-        written
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        if Pin::new(&mut self.stream).poll_read(context, buffer)?.is_ready() {
-            let noted = self.connection.note_read(buffer.filled().len() - before);
-            if noted.is_err() {
-                buffer.set_filled(before);
-            }
-            return Poll::Ready(noted);
-        }
-        let mut activity = self.connection.activity.lock();
-        if activity.phase == HttpPhase::Closed {
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-        }
-        if !activity.reader.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
-            activity.reader = Some(context.waker().clone());
-        }
-        Poll::Pending
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.note_write(written)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.note_write(written)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
@@ -333,12 +337,22 @@ const IDLE_TIMEOUT_WHEN_FULL: Duration = Duration::from_secs(15);
 /// No connection with small buffers gives way sooner, so a new one can send its request.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 
+/// A connection that was used within this time is likely to be used again.
+const NEXT_REQUEST_WITHIN: Duration = Duration::from_secs(5);
+
+/// A request with such a header is never refused, so probes and members get through.
+const SMALL_HEADER_SIZE: usize = 1 << 10;
+
+const NO_ROOM: &str = "Too many requests with large headers are running.\n";
+
 /// Twice the longest URL, and far above what proxies pass on by default.
 const HEADER_SIZE_MAX: usize = 128 << 10;
 
 /// About what the task, the socket and the first buffers of a connection take.
 pub(super) const CONNECTION_SIZE: usize = 24 << 10;
 
-/// The least and the most that hyper keeps for reads.
-const FIRST_BUFFER_SIZE: usize = 8 << 10;
+/// The buffer of hyper doubles when a read fills it.
+pub(super) const READ_SIZE_MAX: usize = (16 << 10) - 1;
+
+/// The most that hyper keeps for reads.
 const BUFFER_SIZE_MAX: usize = 408 << 10;

@@ -14,7 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::connection::{HttpConnection, WatchedStream};
+use super::connection::HttpConnection;
+use super::stream::WatchedStream;
 use super::table::{ConnectionTable, FULL_INTERVAL};
 use crate::data::descriptors::Share;
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quorate_types::ByteSize;
 use tokio::time::{Instant, timeout_at};
 
-use super::connection::{CONNECTION_SIZE, HttpConnection};
+use super::connection::{CONNECTION_SIZE, HttpConnection, IdleStanding};
 
 /// Closes connections that are idle for too long, or that take the room of others. A new one is
 /// never refused for memory, so probes and members get through. Applications must not use it.
@@ -17,6 +17,8 @@ pub struct ConnectionTable {
     room: usize,
     /// What connections have taken since they were last summed up.
     added: AtomicUsize,
+    /// The large headers of running requests. They have as much room again.
+    running_size: AtomicUsize,
     /// Whether the server had no descriptor for another connection at its last check.
     is_full: AtomicBool,
     connections: Mutex<Vec<Weak<HttpConnection>>>,
@@ -24,11 +26,12 @@ pub struct ConnectionTable {
 }
 
 impl ConnectionTable {
-    /// Creates a table whose idle connections and large headers take at most `room`.
+    /// Creates a table whose idle connections and unfinished requests take about `room`.
     pub fn new(room: ByteSize) -> Arc<Self> {
         Arc::new(Self {
             room: usize::try_from(room.bytes()).unwrap_or(usize::MAX),
             added: AtomicUsize::new(0),
+            running_size: AtomicUsize::new(0),
             is_full: AtomicBool::new(false),
             connections: Mutex::default(),
             checked: Mutex::new(Instant::now()),
@@ -52,6 +55,7 @@ impl ConnectionTable {
                 *self.checked.lock() = Instant::now();
                 self.is_full.store(is_full, Ordering::Relaxed);
                 self.open().iter().for_each(|connection| connection.close_if_idle(is_full));
+                self.shrink_to(self.room);
             }
             let next = *self.checked.lock() + interval;
             if let Ok(output) = timeout_at(next, future.as_mut()).await {
@@ -74,21 +78,33 @@ impl ConnectionTable {
         }
     }
 
-    /// Closes the connections that have been idle for the longest time.
+    /// Takes room for the header of a request, unless that is used up.
+    pub(super) fn hold_header(&self, size: usize) -> bool {
+        let add = |held: usize| held.checked_add(size).filter(|sum| *sum <= self.room);
+        size == 0 || self.running_size.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+    }
+
+    pub(super) fn release_header(&self, size: usize) {
+        self.running_size.fetch_sub(size, Ordering::Relaxed);
+    }
+
+    /// Closes the connections that have been idle for the longest time. A client may be about to
+    /// use one that was active a moment ago, so those stay until twice the room is taken.
     fn shrink_to(&self, size_max: usize) {
-        let mut size = 0;
-        let mut idle = Vec::new();
-        for connection in self.open() {
-            let (own_size, idle_since) = connection.memory();
-            size += own_size;
-            idle.extend(idle_since.map(|since| (since, own_size, connection)));
-        }
-        idle.sort_by_key(|(since, ..)| *since);
-        for (_, own_size, connection) in idle {
-            if size <= size_max {
+        let idle = self.open().into_iter().filter_map(|it| Some((it.idleness()?, it)));
+        let mut idle = Vec::from_iter(idle);
+        let mut size: usize = idle.iter().map(|(idleness, _)| idleness.size).sum();
+        idle.sort_by_key(|(idleness, _)| (idleness.standing, idleness.since));
+        for (idleness, connection) in idle {
+            let limit = match idleness.standing {
+                IdleStanding::Stale => size_max,
+                IdleStanding::Recent => size_max.saturating_add(self.room),
+                IdleStanding::New => usize::MAX,
+            };
+            if size <= limit {
                 break;
             }
-            size -= own_size;
+            size -= idleness.size;
             connection.close();
         }
     }

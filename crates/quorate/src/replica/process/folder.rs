@@ -53,11 +53,16 @@ impl ReplicaFolder {
         fs::remove_file(self.order()).is_ok() && sync_folder(&self.path).is_ok()
     }
 
-    /// Succeeds if the disk takes a write. It always uses the same file.
+    /// Succeeds if the disks of the folder and of its stores take a write. It always uses the same
+    /// files.
     pub(super) fn probe(&self) -> Result<(), StorageError> {
-        replace_file(&self.path, PROBE, &[])?;
-        let path = self.path.join(PROBE);
-        fs::remove_file(&path).map_err(|error| StorageError::io("remove", &path, error))
+        let of_stores = ["log", "state"].map(|name| self.path.join(name));
+        for folder in [&self.path].into_iter().chain(of_stores.iter().filter(|it| it.is_dir())) {
+            replace_file(folder, PROBE, &[])?;
+            let path = folder.join(PROBE);
+            fs::remove_file(&path).map_err(|error| StorageError::io("remove", &path, error))?;
+        }
+        Ok(())
     }
 
     /// Returns the note. A damaged one counts as missing.

@@ -27,13 +27,15 @@ pub(super) fn ship(
     let is_confirmed =
         shipment.renews && matches!(member.driver.read(member.election_timeout).wait(), Ok(Ok(())));
     let point = member.reader()?.log_point()?;
+    let begun = seconds_since_1970();
     let end = point.lineage.end();
     await_entry(member, end)?;
     let mut last = shipment.last.clone();
     let mut is_done = false;
     while !is_done && shipment.may_follow(last.as_ref(), &point) {
         go_on()?;
-        let (head, body) = next_segment(shipment, last.as_ref(), member, &point)?;
+        let (mut head, body) = next_segment(shipment, last.as_ref(), member, &point)?;
+        head.is_behind = head.last() < end.index.get() || head.time > begun;
         let found = archive.append(head.clone(), &body)?;
         // A repeated put finds its own segment.
         let SegmentHead { is_encrypted, key_id, .. } = found;
@@ -72,11 +74,14 @@ fn next_segment(
         break;
     }
     let last = entries.last().map_or(end, |entry| entry.position);
-    let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let head = shipment.next_head(previous, (after, last), point, time);
+    let head = shipment.next_head(previous, (after, last), point, seconds_since_1970());
     let succession =
         inheritance.filter(|_| !head.earlier.is_empty()).map(|way| way.succession.clone());
     Ok((head, entries::encode(succession.unwrap_or_default(), entries)))
+}
+
+fn seconds_since_1970() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 /// Waits until the log has the applied entry at `position`, and so all committed ones before it. A

@@ -19,7 +19,7 @@ pub(super) struct SuccessionRecord {
     #[prost(bytes = "bytes", tag = "2")]
     membership: Bytes,
     #[prost(uint64, tag = "3")]
-    pub(super) revision_bump: u64,
+    revision_bump: u64,
     #[prost(message, required, tag = "4")]
     generation: Generation,
     #[prost(bool, tag = "5")]
@@ -52,16 +52,24 @@ impl SuccessionRecord {
         }
     }
 
-    fn carry_out(self, store: Store) -> Result<(), BackupError> {
-        let cluster = NewCluster {
-            members: self.members,
-            membership: self.membership,
+    /// Returns whether the restore has skipped revisions, because writes were given up.
+    pub(super) fn has_gap(&self) -> bool {
+        self.revision_bump > 0
+    }
+
+    fn cluster(&self) -> NewCluster {
+        NewCluster {
+            members: self.members.clone(),
+            membership: self.membership.clone(),
             revision_bump: self.revision_bump,
             ignores_downtime: self.ignores_downtime,
             follows_loss: self.follows_loss,
             version_min: self.version_min,
-        };
-        store.into_restored(&cluster, self.generation).map_err(BackupError::Store)
+        }
+    }
+
+    fn carry_out(self, store: Store) -> Result<(), BackupError> {
+        store.into_restored(&self.cluster(), self.generation).map_err(BackupError::Store)
     }
 }
 
@@ -82,6 +90,12 @@ impl<'a> LoadedState<'a> {
 
     pub(super) fn revision(&self) -> i64 {
         self.store.reader().revision()
+    }
+
+    /// Returns the revision that an earlier restore has had at this point.
+    pub(super) fn revision_after(&self, record: &SuccessionRecord) -> i64 {
+        let skipped = record.cluster().skipped_at(self.store.reader().members().version());
+        self.revision().saturating_add_unsigned(skipped)
     }
 
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), BackupError> {

@@ -138,7 +138,8 @@ impl<'r, 's> Replay<'r, 's> {
             };
             let addition = self.addition_of(&head, body, last);
             if let (Some(search), Ok(addition)) = (&mut self.trace.search, &addition) {
-                search.add(&head, &addition.entries);
+                let follows_loss = addition.succession.as_ref().is_some_and(|it| it.has_gap());
+                search.add(&head, follows_loss, &addition.entries);
             }
             match addition {
                 Ok(addition) if addition.entries.is_empty() => {}
@@ -201,7 +202,7 @@ impl<'r, 's> Replay<'r, 's> {
         else {
             return false;
         };
-        self.part().revision.saturating_add_unsigned(record.revision_bump) > wanted
+        self.state.as_ref().is_some_and(|state| state.revision_after(record) > wanted)
     }
 
     fn add(&mut self, head: SegmentHead, addition: Addition) -> Result<(), BackupError> {

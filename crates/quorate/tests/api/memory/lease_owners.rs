@@ -71,3 +71,14 @@ fn owners_outlast_a_restore_and_leases_of_version_8_have_none() {
         assert_eq!(leases.map(|lease| can_use(&tenant, lease)), [true, true, false]);
     }
 }
+
+#[test]
+fn a_new_user_gets_no_lease_of_a_deleted_one_with_its_name() {
+    let node = open();
+    let [_, tenant] = tenants(&node);
+    let lease = grant(&tenant);
+    node.auth().delete_user("tenant").wait().expect(RESPONDS);
+    node.auth().add_user("tenant", None).wait().expect(RESPONDS);
+    node.auth().grant_role("tenant", "tenant0").wait().expect(RESPONDS);
+    assert!(!can_use(&tenant, lease) && can_use(&node, lease));
+}

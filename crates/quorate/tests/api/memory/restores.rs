@@ -106,24 +106,32 @@ fn watchers_with_later_revisions_get_a_compaction_error() {
 }
 
 #[test]
-fn no_revision_repeats_if_a_backup_is_restored_twice_or_two_in_a_row() {
+fn revisions_rise_through_restores_of_any_backups_in_any_order() {
     let write = |node: &Node, text| node.put("k", text).wait().expect(RESPONDS).header.revision;
     let mut node = open();
-    for _ in 0..2 {
-        let saved = write(&node, "saved");
-        let file = backup_of(&node);
-        let mut lost = write(&node, "lost");
-        for _ in 0..2 {
-            node = restore_alone(&file, Restore::default());
-            let next = write(&node, "new");
-            assert!((lost + 1..1 << 53).contains(&next), "{next} after {lost}");
-            let stale = node.txn().when(mod_revision("k").equals(lost)).then(put("k", "stale"));
-            assert!(!stale.commit().wait().expect(RESPONDS).succeeded);
-            let history = node.range(Range::key("k").revision(saved)).wait().expect(RESPONDS);
-            assert_eq!(history.kvs[0].value, "saved");
-            lost = next;
-        }
+    let mut backups = Vec::new();
+    for chosen in [0, 0, 2, 0] {
+        backups.push((write(&node, "saved"), backup_of(&node)));
+        let lost = write(&node, "lost");
+        let (saved, file) = &backups[chosen];
+        node = restore_alone(file, Restore::default());
+        let next = write(&node, "new");
+        assert!((lost + 1..1 << 53).contains(&next), "{next} after {lost}");
+        let stale = node.txn().when(mod_revision("k").equals(lost)).then(put("k", "stale"));
+        assert!(!stale.commit().wait().expect(RESPONDS).succeeded);
+        let history = node.range(Range::key("k").revision(*saved)).wait().expect(RESPONDS);
+        assert_eq!(history.kvs[0].value, "saved");
     }
+}
+
+#[test]
+fn no_index_of_the_v2_store_repeats_even_if_the_backup_has_none() {
+    let write = |node: &Node| node.v2().set("/k", "v").wait().expect(RESPONDS).index;
+    let node = open();
+    node.put("k", "v").wait().expect(RESPONDS);
+    let file = backup_of(&node);
+    let restored = [(); 2].map(|()| write(&restore_alone(&file, Restore::default())));
+    assert!(write(&node) < restored[0] && restored[0] < restored[1], "{restored:?}");
 }
 
 #[test]

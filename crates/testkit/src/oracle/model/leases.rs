@@ -48,6 +48,13 @@ impl ModelLeases {
         }
     }
 
+    /// Gives the leases of some owners to the application.
+    pub(super) fn disown(&mut self, is_meant: impl Fn(&Caller) -> bool) {
+        for owner in self.owners.values_mut().filter(|owner| is_meant(owner)) {
+            *owner = Caller::application().clone();
+        }
+    }
+
     pub(super) fn owners_at(&self, at: Moment) -> &BTreeMap<i64, Caller> {
         let mut owners = self.owner_history.during(Moments { first: at, last: at });
         owners.next().expect("each moment has a value").1

@@ -78,6 +78,10 @@ impl Model {
         self.users.set(self.next_moment(), users);
         for step in &change.steps {
             let is_deletion = step.action() == AuthAction::DeleteUser;
+            if is_deletion {
+                let user = Constraint::User(step.user.clone());
+                self.leases.disown(|owner| has_constraint(owner, &user));
+            }
             if is_deletion && self.cluster().version >= since::DELETED_RESULTS {
                 let name = step.user.replace('%', "%25").replace(',', "%2C").replace('/', "%2F");
                 self.delete_range(&DeleteRangeRequest::prefix(format!("!quorate/results/{name}/")));

@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate::replicas::{Readiness, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
-use crate::exemptions::Exemption;
 use crate::scenarios::platform::ledger::{self, ledger};
 use crate::scenarios::platform::pods::{self, chance, pick, wanted};
 use crate::scenarios::platform::roles;
@@ -127,9 +126,6 @@ pub(super) async fn lose_all_volumes() {
         "replicas create no cluster if they may not",
         pods::readiness(0),
     );
-    if Exemption::AheadOfTheClock.applies(ledger(|it| it.former.len() > 1)) {
-        ledger(|it| it.revision = 0);
-    }
     roles::continue_from(pick(&first_pods()), |_| true).await;
 }
 
