@@ -26,7 +26,7 @@ seed! { in next_step: mutant!(M474, mutant!(M476, self.assert_sound(&step), ()),
 seed! { in next_head: mutant!(M499, previous.last() == after, previous.number > 0) }
 
 // archive/start.rs
-seed! { in revision_gap: mutant!(M475, LOST_REVISIONS_MAX, 0) }
+seed! { in with_loss: mutant!(M475, Some(catalog.revision()), None) }
 seed! { in of: mutant!(M473, catalog.ends_with(&plan.backup), plan.revision > 0) }
 
 // report.rs

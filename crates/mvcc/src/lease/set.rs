@@ -51,7 +51,7 @@ impl LeaseSet {
     pub(crate) fn disown(&mut self, user: &str) {
         let user = Constraint::User(user.to_owned());
         for (id, owner) in self.owners.iter_mut().filter(|(_, owner)| owner.has(&user)) {
-            *owner = LeaseOwner::of(&Caller::application());
+            *owner = LeaseOwner::of(Caller::application());
             self.touched.insert(*id);
         }
     }

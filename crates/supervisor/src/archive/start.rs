@@ -69,6 +69,7 @@ impl Continuation {
     /// Continues an archive whose last generation is given up, by a seal or by the operator.
     ///
     /// Each later archive claim names that generation, and replicas never delete data of it.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M475))]
     pub(crate) fn with_loss(catalog: &Catalog) -> Self {
         let generation = Self::without_loss(catalog).generation;
         Self {
@@ -98,7 +99,6 @@ impl Continuation {
     /// Returns by how much the revision of the data is raised.
     ///
     /// The lost writes had revisions that no replica knows, and those may be fencing tokens in use.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M475))]
     pub fn revision_gap(&self, revision: i64) -> u64 {
         let Some(known) = self.lost_after else { return 0 };
         known.max(revision).abs_diff(revision) + LOST_REVISIONS_MAX

@@ -2,6 +2,7 @@
 //! scales, rolls, kills, wipes, clones and moves them. Applications must not use this module.
 
 mod at_work;
+mod by_hand;
 mod conditions;
 mod early_loss;
 mod episodes;
@@ -56,13 +57,14 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
         M161, M163, M411, M412, M413, M414, M415, M416, M417, M418, M419, M420, M421, M422, M470,
         M471, M472, M473, M474, M475, M476, M477, M493, M494, M495, M496, M497, M498, M499, M500,
-        M501, M502, M503, M504, M505, M506, M518, M519, M522,
+        M501, M502, M503, M504, M505, M506, M518, M519, M522, M529,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
         M411 | M416 => "scale",
         M518 | M519 => "skip a release",
         M522 => "stop for the night",
+        M529 => "recover by hand",
         M412 => "lose a zone",
         M413 => "cut a link",
         M414 => "damage a volume",

@@ -137,6 +137,7 @@ pub(crate) enum Episode {
     LoseDisksEarly,
     SkipARelease,
     StopForTheNight,
+    RecoverByHand,
     DeployWithoutVolumes,
     RecoverWithoutVolumes,
     FillTheStore,

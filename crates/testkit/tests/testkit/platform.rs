@@ -164,6 +164,11 @@ fn an_update_that_skips_a_release_harms_nothing() {
 }
 
 #[test]
+fn tokens_rise_through_restores_and_forced_clusters() {
+    check_episode("recover by hand", 0..10);
+}
+
+#[test]
 fn a_night_counts_for_times_to_live() {
     check_episode("stop for the night", 0..20);
 }

@@ -81,6 +81,7 @@ episodes! {
     LoseDisksEarly * 0: Loss, async {};
     SkipARelease * 0: Loss, async {};
     StopForTheNight * 0: Loss, async {};
+    RecoverByHand * 0: Loss, async {};
     // They have a platform of their own.
     DeployWithoutVolumes * 0: Loss, async {};
     RecoverWithoutVolumes * 0: Loss, async {};

@@ -14,7 +14,11 @@ use crate::sim::millis;
 pub(super) const PODS: [usize; 3] = [0, 1, 2];
 
 pub(super) fn cluster() -> Cluster {
-    PODS.into_iter().fold(Cluster::new("early"), |all, pod| {
+    cluster_with("early")
+}
+
+pub(super) fn cluster_with(token: &str) -> Cluster {
+    PODS.into_iter().fold(Cluster::new(token), |all, pod| {
         all.member(machines::name(pod), devices::address(pod))
     })
 }

@@ -9,7 +9,9 @@ use super::nights;
 use super::roles::{self, reaches};
 use super::rooms::{self, RoomShape};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
-use super::{early_loss, invariants, on_call, pods, processes, skipped_release, stateless};
+use super::{
+    by_hand, early_loss, invariants, on_call, pods, processes, skipped_release, stateless,
+};
 use crate::plan::FaultClass;
 use crate::rng::{Purpose, Stream, split_mix};
 use crate::service::builder::{Scenario, Script};
@@ -101,6 +103,9 @@ impl Script for Deployments {
             Some(FaultAction::Episode { name: Episode::StopForTheNight, .. }) => {
                 Box::pin(nights::play())
             }
+            Some(FaultAction::Episode { name: Episode::RecoverByHand, .. }) => {
+                Box::pin(by_hand::play())
+            }
             Some(FaultAction::Episode {
                 name: Episode::DeployWithoutVolumes | Episode::RecoverWithoutVolumes,
                 ..
@@ -113,7 +118,7 @@ impl Script for Deployments {
 impl Deployments {
     fn episodes(&self, seed: u64) -> Vec<Episode> {
         use Episode::{
-            DeployWithoutVolumes, DisturbTheStart, FillTheStore, LoseDisksEarly,
+            DeployWithoutVolumes, DisturbTheStart, FillTheStore, LoseDisksEarly, RecoverByHand,
             RecoverWithoutVolumes, RunForHours, SkipARelease, StopForTheNight,
         };
         let has_workloads = PlatformShape::of(seed).has_workloads();
@@ -121,7 +126,7 @@ impl Deployments {
         let choices = match self.0.map(|only| only.episode) {
             Some(
                 only @ (DisturbTheStart | LoseDisksEarly | RunForHours | SkipARelease
-                | StopForTheNight),
+                | StopForTheNight | RecoverByHand),
             ) => {
                 return vec![only];
             }
@@ -137,6 +142,7 @@ impl Deployments {
             }
             None if seed % 32 == 15 => return vec![SkipARelease],
             None if seed % 64 == 31 => return vec![StopForTheNight],
+            None if seed % 64 == 63 => return vec![RecoverByHand],
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
             None if seed % 400 == 100 => return vec![RunForHours],
             None => {
