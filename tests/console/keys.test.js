@@ -167,7 +167,7 @@ test("an undo overwrites only the keys that it has named", async (t) => {
 test("an undo asks before a prefix covers longer names", async (t) => {
   const [member] = await cluster(t);
   await member.putAll([["users/1", "bad"], ["users/12", "bad"]]);
-  const page = await open(t, member, "history?prefix=users/1");
+  const page = await open(t, member, "history?prefix=users/1&after=1");
   await press(page, "Undo all of them");
   await sees(page, "such as users/10");
   await press(page, "Undo");
