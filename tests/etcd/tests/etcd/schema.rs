@@ -105,13 +105,17 @@ fn run_through(channel: &GrpcChannel, runtime: &Runtime, etcd: Option<Version>) 
     for [name, requests, expected] in steps() {
         let count = expected.split(" | ").count();
         let deadline = Instant::now() + TIMEOUT;
+        // etcd never responds to a change of members that follows another one too closely.
+        let timeout =
+            if etcd.is_some() && name.starts_with("Member") { TIMEOUT / 4 } else { TIMEOUT };
         let found = loop {
             let call = noted.call(channel.clone(), name, requests, count);
-            match runtime.block_on(async { tokio::time::timeout(TIMEOUT, call).await }) {
+            match runtime.block_on(async { tokio::time::timeout(timeout, call).await }) {
                 // Changes of members are refused for a moment after a start or another change.
                 Ok(Err(it)) if it.code() == Code::Unavailable && Instant::now() < deadline => {
                     std::thread::sleep(std::time::Duration::from_millis(100));
                 }
+                Err(_) if Instant::now() < deadline => {}
                 other => break other.unwrap_or_else(|_| panic!("{name} of {etcd:?} hangs")),
             }
         };
