@@ -19,6 +19,7 @@ fn check(engine: Engine) {
     let folder = TempDir::new().expect("a temporary folder");
     let config = Config::new(folder.path())
         .engine(engine)
+        .compact_when_full(false)
         .space_quota(ByteSize::mib(16))
         .write_buffer_size(ByteSize::mib(2));
     let node = Node::open(config).expect("opens");

@@ -77,10 +77,10 @@ fn the_script_calls_every_method() {
     assert_eq!(called, all.map(|it| it.full_name().to_owned()).collect());
 }
 
-/// Returns the configuration of a member that has a quota and a URL for clients, as an etcd does.
+/// Returns the configuration of a member with a quota, lasting alarms and a URL, as an etcd has.
 fn config() -> Config {
     let config = Config::in_memory(&MemoryData::new()).space_quota(ByteSize::gib(2));
-    config.client_urls(["http://127.0.0.1:3"])
+    config.compact_when_full(false).client_urls(["http://127.0.0.1:3"])
 }
 
 /// Returns the method, the requests and the responses of each line of the script.

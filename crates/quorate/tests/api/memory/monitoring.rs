@@ -10,7 +10,7 @@ use quorate::hub::Hub;
 use quorate::monitoring::{Problem, Progress, SnapshotProgress};
 use quorate::{ByteSize, Cluster, Config, MemoryData, Node};
 
-use crate::memory::{attempts, eventually};
+use crate::memory::{attempts, eventually, with_operator};
 
 /// Everything that was logged in this process.
 static EVENTS: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -105,7 +105,7 @@ fn stop_of_a_member_completes_its_notifications() {
 
 #[test]
 fn alarm_changes_are_notified_and_reported_as_problems() {
-    let node = Node::open(Config::in_memory(&MemoryData::new())).expect("it opens");
+    let node = Node::open(with_operator()).expect("it opens");
     let mut changes = node.alarm_changes();
     assert_eq!(changes.next(), Some(vec![]));
     let raise = || node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().expect("raised");
