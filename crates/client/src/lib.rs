@@ -10,6 +10,7 @@
 //!   program uses that provider: with both compiled in, rustls cannot choose one, and panics.
 //! - `tls-no-provider`: the same with the provider that the process has installed.
 //! - `serde`: values of your own types.
+//! - `axum`: errors as responses, the header `Idempotency-Key`, and rate limits as a layer.
 //! - `cron`: schedules by cron expressions, with time zones.
 
 #![warn(missing_debug_implementations)]

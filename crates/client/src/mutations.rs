@@ -204,3 +204,14 @@ seed! { in differs: let example = mutant!(M527, self.sample(view, state).await?,
 seed! { in without_entries:
     if mutant!(M528, state.is_built() && !state.has_work(), !state.is_built() || !state.has_work())
 }
+
+// client/work/assignment/shift.rs
+seed! { in begin_call: timer(mutant!(M532, next_start, quorate_types::Instant::MAX)) }
+
+// client/work/assignment/shard.rs
+seed! { in txn:
+    mutant!(M533, self.0.session.client().txn().fenced(self), self.0.session.client().txn())
+}
+
+// client/keys/mirror/updater.rs
+seed! { in find_last_valid_values: for keys in mutant!(M534, selections(&wanted), Vec::new()) }

@@ -128,7 +128,9 @@ proto_struct! {
     StoreHash { 1: hash, 2: revision, 3: compact_revision }
     AuthInfo { 1: is_enabled, 2: revision, 3: names, 4: permissions }
     Usage { 1: prefix, 2: keys, 3: bytes, 4: old_bytes, 5: limits }
-    DeliveryState { 1: position, 2: last_change, 3: stored_at, 4: consumer, 5: is_displaced }
+    DeliveryState {
+        1: position, 2: last_change, 3: stored_at, 4: consumer, 5: is_displaced, 6: prefix,
+    }
     Limits {
         1: txn_ops_max, 2: request_bytes_max, 3: key_bytes_max, 4: value_bytes_max,
         5: lease_ttl_min, 6: watches_max,

@@ -170,7 +170,7 @@ pub fn is_delivered(folder: &[u8], key: &[u8]) -> bool {
 }
 
 /// The state of a delivery.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeliveryState {
     /// The position; `None` if the value of the key is none.
     pub position: Option<Position>,
@@ -182,6 +182,8 @@ pub struct DeliveryState {
     pub consumer: i64,
     /// Whether another caller has moved the position since the last consumer began.
     pub is_displaced: bool,
+    /// The prefix whose changes it delivers; `None` if that is unknown.
+    pub prefix: Option<Bytes>,
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl Quorate {
                 client.lease_revoke(request.id).wait().map(OpResult::LeaseRevoke)
             }
             Operation::LeaseKeepAlive(request) => {
-                client.lease_keep_alive(request.id).wait().map(OpResult::LeaseKeepAlive)
+                client.lease_keep_alive_as_etcd(request.id).wait().map(OpResult::LeaseKeepAlive)
             }
             Operation::LeaseTimeToLive(request) => {
                 let time = client.lease_time_to_live(request.id, request.keys);

@@ -8,6 +8,7 @@ pub(crate) mod conversions;
 pub mod error;
 mod error_kind;
 pub(crate) mod forks;
+pub(crate) mod history_losses;
 pub(crate) mod http_status;
 #[cfg(feature = "serde")]
 pub(crate) mod json;
@@ -23,6 +24,7 @@ pub(crate) mod recipe_error;
 pub(crate) mod refusals;
 pub(crate) mod remote_error;
 pub(crate) mod request_counts;
+pub(crate) mod returns;
 pub mod status;
 pub mod streamed;
 pub(crate) mod time_of_day;

@@ -1,5 +1,5 @@
 //! Coordination primitives: sessions, locks, elections, barriers, queues, jobs, schedules, shards,
-//! rate limits, registries, deliveries.
+//! rate limits, registries, heartbeats, deliveries.
 //!
 //! They keep their state in ordinary keys, through a [`Client`](crate::Client). So they run on
 //! every member, in workers and in the simulator. A [restore](crate::Client::restore) changes the
@@ -26,6 +26,7 @@
 //! | [`Queue`] | `NAME/item/REVISION-UNIQUE`, `NAME/taken`, `NAME/void/UNIQUE` |
 //! | [`PriorityQueue`] | `NAME/item/PRIORITY/REVISION-UNIQUE`, and the other keys of [`Queue`] |
 //! | [`ServiceRegistry`] | `PREFIX/SERVICE/INSTANCE` |
+//! | [`Heartbeats`] | `NAME/AGENT` |
 //! | [`Delivery`] | `NAME/position`, `NAME/failed/REVISION-NUMBER` |
 //! | [`Jobs`] | `NAME/job/ID`, and `NAME/STATE/ID` with `ready`, `taken`, `later` or `dead` |
 //! | [`JobOptions`] | also below `NAME/label/`, `NAME/group/`, `NAME/blocked/`, `NAME/unique/` |
@@ -54,14 +55,18 @@ pub use crate::client::locks::queue_key::QueueKey;
 #[doc(hidden)]
 pub use crate::client::locks::queue_scope::QueueScope;
 pub use crate::client::locks::registry::{
-    Instance, InstanceChange, Instances, Registration, ServiceRegistry,
+    Heartbeats, Instance, InstanceChange, Instances, Registration, ServiceRegistry,
 };
 pub use crate::client::locks::rw_lock::RwLock;
 pub use crate::client::locks::semaphore::Semaphore;
 pub use crate::client::locks::session::Session;
+#[cfg(feature = "axum")]
+pub use crate::client::transactions::rate_limit::layer::{
+    RateLimitLayer, RateLimited, RateSubject, WithoutQuorum,
+};
 pub use crate::client::transactions::rate_limit::{RateLimit, RateVerdict};
 pub use crate::client::transactions::transact::{AsyncTransaction, Transacted};
-pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, Shards};
+pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, ShardRunner, Shards};
 pub use crate::client::work::delivery::{Delivery, DeliveryRunner, FailedChange, Lag};
 pub use crate::client::work::jobs::{
     DeadJob, EnqueuedJob, Job, JobCounts, JobOptions, JobState, JobStatus, JobTicket, Jobs,

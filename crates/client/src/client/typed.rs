@@ -3,6 +3,7 @@
 mod changes;
 mod collection;
 mod decoding;
+mod delivered;
 mod encoding;
 mod feed;
 mod fields;
@@ -28,6 +29,7 @@ use serde::de::DeserializeOwned;
 
 pub use changes::{Change, Changes};
 pub use collection::Collection;
+pub use delivered::DeliveredChange;
 pub use encoding::{Encoding, Json};
 pub use feed::{Feed, FeedUpdate};
 use fields::watching::{self, FieldUse};
@@ -351,7 +353,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// assert_eq!(*node.typed::<u64>("sizes/").live("pool", 8).wait()?.get(), 8);
+    /// assert_eq!(*node.typed::<u64>("sizes/").live("pool", 8).wait()?.get()?, 8);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
@@ -363,13 +365,27 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
         LiveConfig::open(&self.client, self.key(name), default, move |value| reader.decode(value))
     }
 
-    /// Returns a local copy of all values that is updated in the background; see [`Cached`].
+    /// Returns a copy in memory of all values, as [`Client::cache`] does. It needs no cluster yet.
+    ///
+    /// ```
+    /// # fn example(db: &quorate::Client) -> Result<(), quorate::Error> {
+    /// let sizes = db.typed::<u64>("sizes/").cache();
+    /// // In a handler, once the replica is ready:
+    /// let pool = sizes.get("pool")?.map_or(4, |size| *size);
+    /// # Ok(()) }
+    /// ```
+    pub fn cache(&self) -> Cached<T> {
+        let reader = self.reader();
+        self.client.cache_with(self.prefix.clone(), move |value| reader.decode(value))
+    }
+
+    /// Returns a copy as [`Self::cache`] does, once it is loaded.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let sizes = node.typed::<u64>("sizes/");
     /// sizes.put("pool", &8).wait()?;
-    /// assert_eq!(sizes.cached().wait()?.get("pool").as_deref(), Some(&8));
+    /// assert_eq!(sizes.cached().wait()?.get("pool")?.as_deref(), Some(&8));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///

@@ -6,3 +6,4 @@ pub(crate) mod jobs;
 pub(crate) mod runner;
 pub(crate) mod schedule;
 pub(crate) mod stop;
+mod task;

@@ -210,7 +210,7 @@ problems! {
         "close it with `curl -u root -X DELETE URL/v2/auth/guests`, or choose that it stays open \
          with PUT";
 
-    // Jobs, schedules, deliveries and indexes
+    // Jobs, schedules, shards, deliveries, caches and indexes
     JobsDead: "jobs_dead", Warning after 0,
         "Jobs have used all their attempts",
         "`quorate jobs list ADDRESS QUEUE` shows their errors; remove the cause, and run `quorate \
@@ -240,15 +240,20 @@ problems! {
     TicksSkipped: "ticks_skipped", Warning after 0,
         "A tick was too late for the setting of its schedule, and has not run",
         "do its work by hand if that is needed, and allow later ticks if this happens again";
+    ShardFailing: "shard_failing", Warning after 0,
+        "The handler of a singleton or a shard keeps failing, or its task has ended",
+        "remove the cause, which the log names; if you spawn the tasks of shards yourself, use \
+         `runner`, which starts them again";
     DeliveryBehind: "delivery_behind", Warning after 0,
-        "A change has waited ten minutes for its delivery",
-        "remove the cause of the failures that the log names, or make the handler faster";
+        "A change has blocked its delivery for a minute, or the delivery is far behind",
+        "remove the cause of the failures that the log names, or make the handler faster; `quorate \
+         deliveries skip ADDRESS NAME KEY REVISION` moves that change aside";
     ChangesFailed: "changes_failed", Warning after 0,
-        "A delivery has moved changes aside that its handler kept failing at",
+        "Changes were moved aside, and their delivery has gone on without them",
         "`quorate list ADDRESS NAME/failed/ --internal` shows them; handle them, and remove them \
          with `quorate delete`";
     RunnerEnded: "runner_ended", Critical after 0,
-        "A runner has ended with an error, so this process does no such work",
+        "A runner, a cache or a task has ended with an error, so this process does no such work",
         "remove the cause that the log names, and restart the process";
     WorkRefused: "work_refused", Warning after 0,
         "The store refuses the claims of a runner, or the entries of an index",
@@ -262,7 +267,8 @@ problems! {
         "deploy the index under a new name; or call `reindex` of its collection once all processes \
          have the new function";
     BadValues: "bad_values", Warning after 0,
-        "Values cannot be decoded, so reads of them fail, and indexes lack them",
+        "Values cannot be decoded, so reads of them fail, indexes lack them, and caches have older \
+         ones",
         "correct or delete them with `quorate put` or `quorate delete`; `quorate status ADDRESS` \
          names one";
 }

@@ -175,6 +175,8 @@ proto_enum! {
         18 => Asleep { 1: name },
         19 => AlreadyExists { 1: key },
         20 => IndexDiffers { 1: index },
+        21 => CacheNotLoaded { 1: prefix },
+        22 => NotNextChange { 1: name, 2: key, 3: revision },
     }
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },

@@ -5,8 +5,8 @@ mod route;
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -19,6 +19,7 @@ use super::runtime::ThreadRuntime;
 use crate::client::Client;
 use crate::client::base::backend::{Runtime as _, TaskKind};
 use crate::client::base::error::Error;
+use crate::client::base::history_losses::HistoryLosses;
 use crate::client::base::observer;
 use crate::client::base::pending::Pending;
 use crate::client::base::remote_error::RemoteError;
@@ -27,7 +28,8 @@ use crate::client::base::request_counts::RequestCounts;
 /// The owner's end of a client that outlives its routes. It has its own clock and tasks.
 ///
 /// The client belongs to the cluster of its first request. Revisions, locks and watches mean
-/// nothing in another one, so a route to another cluster ends it.
+/// nothing in another one, so a route to another cluster ends it, unless it
+/// [outlives losses](Self::outlive_losses).
 ///
 /// Writes keep their order: they enter a new route when those on the former one have ended.
 pub struct Switch {
@@ -40,6 +42,8 @@ pub struct Switch {
     /// stop of its member.
     version_seen: AtomicU32,
     counts: Arc<RequestCounts>,
+    /// Is set if a loss of history does not end the client.
+    losses: OnceLock<Arc<HistoryLosses>>,
 }
 
 #[derive(Default)]
@@ -93,6 +97,7 @@ impl Switch {
             revision_seen: AtomicI64::new(0),
             version_seen: AtomicU32::new(0),
             counts: Arc::default(),
+            losses: OnceLock::new(),
         }))
     }
 
@@ -104,6 +109,17 @@ impl Switch {
             .measured_by(move |set| counts.add_to(set))
     }
 
+    /// Lets a client go on after a loss of history. Its sessions are then lost, and its watches end
+    /// as after a compaction.
+    pub fn outlive_losses(&self, client: &Client) {
+        self.losses.get_or_init(|| client.history_losses().clone());
+    }
+
+    /// Returns the number of losses that the client has outlived; `None` if one would end it.
+    pub fn loss_count(&self) -> Option<u64> {
+        self.losses.get().map(|losses| losses.count())
+    }
+
     /// Sends further requests on `route`. Returns the former one: once the caller has its only
     /// reference, no request is about to enter it, and no caller awaits a write on it.
     pub fn set_route(self: &Arc<Self>, route: Option<Route>) -> Option<Arc<Route>> {
@@ -111,8 +127,8 @@ impl Switch {
         let mut state = self.state.lock();
         if route.as_ref().zip(state.cluster).is_some_and(|(route, seen)| route.cluster != seen) {
             drop(state);
-            self.end(RemoteError::HistoryLost.into());
-            return None;
+            self.note_loss();
+            state = self.state.lock();
         }
         if state.failure.is_some() {
             return None;
@@ -189,11 +205,24 @@ impl Switch {
         self.revision_seen.load(Ordering::Relaxed) > 0
     }
 
-    /// Ends the switch if it [is used](Self::is_used).
+    /// Notes a loss of history if the switch [is used](Self::is_used).
     pub fn lose_log_history(&self) {
         if self.is_used() {
-            self.end(RemoteError::HistoryLost.into());
+            self.note_loss();
         }
+    }
+
+    /// Ends the switch, or lets it forget what it has seen.
+    pub fn note_loss(&self) {
+        let Some(losses) = self.losses.get() else {
+            return self.end(RemoteError::HistoryLost.into());
+        };
+        // Its owner sets a route again. No request enters the former one meanwhile.
+        let mut state = self.state.lock();
+        let _former = (state.cluster.take(), state.route.take());
+        drop(state);
+        losses.add_one(&*self.runtime);
+        self.revision_seen.store(0, Ordering::Relaxed);
     }
 
     /// Returns the error with which the switch has ended.
@@ -252,7 +281,7 @@ impl Switch {
                     self.revision_seen.fetch_max(revision, Ordering::Relaxed);
                 }
             }
-            Err(error @ Error::Remote(RemoteError::HistoryLost)) => self.end(error.clone()),
+            Err(Error::Remote(RemoteError::HistoryLost)) => self.note_loss(),
             Err(_) => {}
         }
     }

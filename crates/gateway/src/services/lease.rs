@@ -45,7 +45,7 @@ impl Lease for MemberAccess {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (client, requests) = self.admit(request).await?;
         let renewals = StreamExt::map(requests, move |request| {
-            let renewal = request.map(|request| client.lease_keep_alive(request.id));
+            let renewal = request.map(|request| client.lease_keep_alive_as_etcd(request.id));
             async move { renewal?.await.map_err(refusal::status) }
         });
         // Renewals are served in the order of the requests, and written to the log together.

@@ -70,6 +70,7 @@ fn responses() -> Vec<Response> {
         stored_at: 2,
         consumer: 3,
         is_displaced: true,
+        prefix: None,
     };
     vec![
         PutResponse { header, prev_kv: None }.into(),

@@ -53,9 +53,9 @@ impl Error {
 
 fn of_recipe(cause: &RecipeError) -> ErrorKind {
     match cause {
-        RecipeError::TooManyConflicts { .. } | RecipeError::IndexNotReady { .. } => {
-            ErrorKind::Retry
-        }
+        RecipeError::TooManyConflicts { .. }
+        | RecipeError::IndexNotReady { .. }
+        | RecipeError::CacheNotLoaded { .. } => ErrorKind::Retry,
         RecipeError::CountsDiffer { .. }
         | RecipeError::ZeroCount { .. }
         | RecipeError::InvalidName { .. }
@@ -64,6 +64,7 @@ fn of_recipe(cause: &RecipeError) -> ErrorKind {
         | RecipeError::StepRepeated { .. } => ErrorKind::FixRequest,
         RecipeError::AlreadyHeld { .. }
         | RecipeError::NoDelivery { .. }
+        | RecipeError::NotNextChange { .. }
         | RecipeError::RequirementFailed { .. }
         | RecipeError::NotUnique { .. }
         | RecipeError::AlreadyExists { .. } => ErrorKind::ReadAgain,

@@ -1,5 +1,8 @@
 //! What an error means to the caller of an HTTP service.
 
+#[cfg(feature = "axum")]
+mod response;
+
 use quorate_kv_api::{KvError, LimitKind};
 
 use crate::client::base::error::Error;

@@ -156,13 +156,29 @@ pub enum RecipeError {
         /// The name of the index.
         index: String,
     },
+    /// A [cache](crate::Client::cache) has not received its keys yet.
+    #[error("the cache of {prefix:?} is not loaded yet")]
+    CacheNotLoaded {
+        /// The prefix of its keys.
+        prefix: String,
+    },
+    /// The change is not the one that a delivery has to deliver next.
+    #[error("delivery {name:?} does not wait at the change of {key:?} at revision {revision}")]
+    NotNextChange {
+        /// The name of the delivery.
+        name: String,
+        /// The key that was named.
+        key: String,
+        /// The revision that was named.
+        revision: i64,
+    },
 }
 
 impl RecipeError {
     /// Returns whether the same call may succeed later; see
     /// [`Error::is_retryable`](crate::Error::is_retryable).
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::IndexNotReady { .. })
+        matches!(self, Self::IndexNotReady { .. } | Self::CacheNotLoaded { .. })
     }
 
     /// Returns whether the call may have taken effect: always `false`.

@@ -2,6 +2,7 @@
 
 mod faults;
 mod prometheus;
+mod reporter;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use quorate_types::Instant;
 use tracing::{error, warn};
 
+pub(crate) use self::reporter::WorkReporter;
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::observer::{self, RecipeIncident};
@@ -28,7 +30,8 @@ use crate::metrics::problems::{ProblemRow, Severity};
 #[derive(Clone, Debug, Default)]
 pub struct WorkReport(BTreeMap<WorkName, WorkState>);
 
-/// A queue, schedule, delivery, assignment or index that needs a person. Its `Display` says why.
+/// A queue, schedule, delivery, assignment, cache, index or task that needs a person. Its `Display`
+/// says why.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WorkProblem {
@@ -72,13 +75,31 @@ pub enum WorkFault {
     Unfinished(Duration),
     /// An attempt at a job has run for so long, which is more than an hour.
     RunningLong(Duration),
-    /// A change has waited so long for its delivery, which is more than ten minutes.
+    /// A change has waited so long for its delivery. That is more than ten minutes, or the delivery
+    /// has used a tenth of its [hold](crate::recipes::Delivery::held_revisions_max).
     Undelivered(Duration),
     /// So many ticks were too late for their schedule, and none has run since. It lasts for ten
     /// minutes after the latest one.
     SkippedTicks(u64),
     /// Values lack the entries that the function of an index derives from them in this process.
     OtherTerms,
+    /// A delivery has not got past a change for more than a minute. The example is its key.
+    Blocked {
+        /// The revision of the change.
+        revision: i64,
+        /// For how long this process has seen that.
+        time: Duration,
+    },
+    /// The handler of a singleton or a shard has failed so many times in a row. The example is its
+    /// last error.
+    HandlerFailing(u32),
+    /// So many shards that [`Shards::next`](crate::recipes::Shards::next) has returned were dropped
+    /// more than a minute ago, although this process owns them.
+    DroppedShards(u64),
+    /// The updates of a cache have ended with this error, so its reads fail.
+    CacheEnded(Error),
+    /// A task of the application has ended with an error or a panic that has this text.
+    TaskFailed(String),
 }
 
 /// The entries of all runners of a process. Applications must not use it.
@@ -119,6 +140,9 @@ pub(crate) struct WorkState {
     pub(crate) depth: Option<QueueDepth>,
     /// What the monitor has found last, each with its example.
     found: Vec<(WorkFault, Option<String>)>,
+    /// What each [`WorkReporter`] has found.
+    reported: BTreeMap<u64, Vec<(WorkFault, Option<String>)>>,
+    reporter_count: u64,
     /// What keeps the runner itself from its work.
     hindrance: Option<WorkFault>,
 }
@@ -162,8 +186,13 @@ impl Client {
 
     /// Returns the entry of a runner that starts.
     pub(crate) fn work_entry(&self, kind: &'static str, name: &str) -> Arc<WorkEntry> {
-        let namespace = String::from_utf8_lossy(self.namespace.as_deref().unwrap_or_default());
-        self.work_board().entry(kind, format!("{namespace}{name}"))
+        self.work_board().entry(kind, self.text_of_key(name.as_bytes()))
+    }
+
+    /// Returns a key with its namespace, as the program `quorate` takes it.
+    pub(crate) fn text_of_key(&self, key: &[u8]) -> String {
+        let namespace = self.namespace.as_deref().unwrap_or_default();
+        String::from_utf8_lossy(&[namespace, key].concat()).into_owned()
     }
 }
 
@@ -208,7 +237,7 @@ impl<'a> FromIterator<&'a WorkBoard> for WorkReport {
                 if Arc::strong_count(entry) == 1 {
                     state.depth = None;
                     state.found.clear();
-                    state.hindrance.take_if(|it| !matches!(it, WorkFault::Ended(_)));
+                    state.hindrance.take_if(|it| !it.is_final());
                 }
                 report.0.insert(name.clone(), state);
             }
@@ -233,7 +262,7 @@ impl WorkReport {
 impl WorkState {
     fn faults(&self) -> impl Iterator<Item = (WorkFault, Option<String>)> {
         let hindrance = self.hindrance.iter().map(|fault| (fault.clone(), None));
-        hindrance.chain(self.found.iter().cloned())
+        hindrance.chain(self.found.iter().chain(self.reported.values().flatten()).cloned())
     }
 }
 
@@ -276,7 +305,15 @@ impl WorkEntry {
 
     pub(crate) fn set_found_with_examples(&self, found: Vec<(WorkFault, Option<String>)>) {
         let before = std::mem::replace(&mut self.state.lock().found, found.clone());
-        for (fault, example) in &found {
+        self.log_new(&before, &found);
+    }
+
+    fn log_new(
+        &self,
+        before: &[(WorkFault, Option<String>)],
+        found: &[(WorkFault, Option<String>)],
+    ) {
+        for (fault, example) in found {
             if before.iter().all(|(known, _)| known.kind() != fault.kind()) {
                 self.log(fault, example.as_deref());
             }
@@ -286,7 +323,7 @@ impl WorkEntry {
     /// Notes the error of an attempt to claim, or that it has passed. Outages are no faults here.
     pub(crate) fn set_refusal(&self, error: Option<&Error>) {
         let lasts = |it: &&Error| !it.is_retryable() && !it.is_outcome_unknown();
-        if !matches!(self.state.lock().hindrance, Some(WorkFault::Ended(_))) {
+        if !self.state.lock().hindrance.as_ref().is_some_and(WorkFault::is_final) {
             self.set_hindrance(error.filter(lasts).cloned().map(WorkFault::Refused));
         }
     }
@@ -298,7 +335,7 @@ impl WorkEntry {
         }
     }
 
-    fn set_hindrance(&self, fault: Option<WorkFault>) {
+    pub(crate) fn set_hindrance(&self, fault: Option<WorkFault>) {
         let before = std::mem::replace(&mut self.state.lock().hindrance, fault.clone());
         let is_new = |fault: &WorkFault| before.is_none_or(|known| known.kind() != fault.kind());
         if let Some(fault) = fault.filter(is_new) {

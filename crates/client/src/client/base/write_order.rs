@@ -92,15 +92,18 @@ impl Client {
         self.local.order.count.load(Ordering::Acquire) > 0
     }
 
-    /// Blocks until there is no such write, for at most `timeout`. Applications must not use it.
+    /// Blocks until there is no such write and nothing is being put back, for at most `timeout`.
+    /// Applications must not use it.
     #[doc(hidden)]
     pub fn wait_for_unsent_writes(&self, timeout: Duration) {
-        if !self.has_unsent_writes() {
+        if !self.has_unsent_writes() && !self.has_open_returns() {
             return;
         }
+        let client = self.clone();
         let lines = self.local.order.turns.lock().overlapping(&[KeySpan::From(Bytes::new())]);
         let all = Pending::steps(self.runtime(), async move {
             ended(&lines).await;
+            client.returns_ended().await;
             Ok(())
         });
         let _ended = { all }.wait_timeout(timeout);

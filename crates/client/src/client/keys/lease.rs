@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_kv_api::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    KvError, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, Query, Response,
 };
@@ -19,8 +19,9 @@ pub use handle::Lease;
 
 use crate::client::Client;
 use crate::client::base::backend::{Runtime, TaskHandle, TaskKind};
-use crate::client::base::background::before;
+use crate::client::base::background::{before, unless};
 use crate::client::base::error::Error;
+use crate::client::base::history_losses::HistorySpan;
 use crate::client::base::pending::Pending;
 use crate::client::base::remote_error::RemoteError;
 use crate::client::base::wait_line::WaitLine;
@@ -39,7 +40,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::lease`], and [`KvError::LeaseExists`](crate::error::KvError::LeaseExists)
+    /// As [`Self::lease`], and [`KvError::LeaseExists`]
     /// if there is a lease with that id.
     pub fn lease_grant_with(&self, mut request: LeaseGrantRequest) -> Pending<LeaseGrantResponse> {
         request.ttl = request.ttl.max(self.backend.limits().lease_ttl_min);
@@ -58,14 +59,13 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`KvError::LeaseNotFound`](crate::error::KvError::LeaseNotFound) if there is no such lease,
+    /// [`KvError::LeaseNotFound`] if there is no such lease,
     /// and the [errors of every request](crate::Client#errors).
     pub fn lease_revoke(&self, lease: i64) -> Pending<LeaseRevokeResponse> {
         self.write(LeaseRevokeRequest { id: lease })
     }
 
-    /// Renews a lease once, for its full time to live. [`LeaseKeepAliveResponse::ttl`] is 0 if the
-    /// lease does not exist or has expired. [`Lease::keep`] renews a lease in the
+    /// Renews a lease once, for its full time to live. [`Lease::keep`] renews a lease in the
     /// background. A renewal does not wait for long commands, so the revision in its header may be
     /// outdated.
     ///
@@ -78,8 +78,23 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The [errors of every request](crate::Client#errors).
+    /// [`KvError::LeaseNotFound`] if the lease has ended, and the
+    /// [errors of every request](crate::Client#errors).
     pub fn lease_keep_alive(&self, lease: i64) -> Pending<LeaseKeepAliveResponse> {
+        self.lease_keep_alive_as_etcd(lease).then(move |renewed| match renewed.ttl {
+            ..=0 => Err(KvError::LeaseNotFound { lease }.into()),
+            _ => Ok(renewed),
+        })
+    }
+
+    /// Renews a lease, and responds with a time to live of 0 if it has ended. Applications must not
+    /// use it.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](Client#errors).
+    #[doc(hidden)]
+    pub fn lease_keep_alive_as_etcd(&self, lease: i64) -> Pending<LeaseKeepAliveResponse> {
         self.write(LeaseKeepAliveRequest { id: lease })
     }
 
@@ -96,6 +111,7 @@ impl Client {
             runtime: self.runtime(),
             lost: AtomicBool::new(false),
             alive_until: AtomicU64::new((since + ttl).as_nanos()),
+            history: self.history_losses().present_span(),
             waiting: WaitLine::default(),
         });
         let keeping = KeeperTask {
@@ -106,7 +122,9 @@ impl Client {
             next: now,
             shared: shared.clone(),
         };
-        let task = self.runtime().spawn(TaskKind::Own, Box::pin(keeping.run()));
+        let history = shared.history.clone();
+        let keeping = async move { _ = unless(history.over(), keeping.run()).await };
+        let task = self.runtime().spawn(TaskKind::Own, Box::pin(keeping));
         LeaseKeeper { lease, shared, _task: task }
     }
 
@@ -185,6 +203,8 @@ struct LeaseState {
     /// The earliest time at which the lease may expire, in nanoseconds. The time to live counts
     /// from the moment when the last acknowledged renewal was sent, or later.
     alive_until: AtomicU64,
+    /// After a loss of history, the keys of the lease may be missing although it exists.
+    history: HistorySpan,
     waiting: WaitLine,
 }
 
@@ -199,7 +219,7 @@ impl LeaseState {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M90))]
     fn is_lost_at(&self, now: Instant) -> bool {
         let is_over = now >= self.alive_until();
-        if is_over && !self.lost.load(Ordering::SeqCst) {
+        if (is_over || self.history.is_over()) && !self.lost.load(Ordering::SeqCst) {
             self.lose();
         }
         self.lost.load(Ordering::SeqCst)
@@ -303,7 +323,6 @@ impl KeeperTask {
         response: Result<LeaseKeepAliveResponse, Error>,
     ) -> bool {
         match response {
-            Ok(renewed) if renewed.ttl <= 0 => return true,
             Ok(renewed) => {
                 self.ttl = Duration::from_secs(renewed.ttl.unsigned_abs());
                 let until = (asked + self.ttl).max(self.shared.alive_until());

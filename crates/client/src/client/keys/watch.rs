@@ -1,6 +1,7 @@
 //! Watches: all changes since a given revision, in order, without loss or repetition.
 
 mod events;
+pub(crate) mod feed;
 pub(crate) mod follower;
 mod selection;
 
@@ -9,7 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::{Event, Query, Response, ResponseHeader, WatchQuery, WatchUpdate};
+use quorate_kv_api::{Event, KvError, Query, Response, ResponseHeader, WatchQuery, WatchUpdate};
 use quorate_runtime::time_slice::YieldPoint;
 
 pub use self::events::Events;
@@ -17,6 +18,7 @@ pub use self::selection::Watch;
 use crate::client::Client;
 use crate::client::base::backend::WatchPermit;
 use crate::client::base::error::Error;
+use crate::client::base::history_losses::HistorySpan;
 use crate::client::base::pending::Pending;
 use crate::client::base::streamed::Streamed;
 use crate::client::keys::request::Range;
@@ -39,12 +41,12 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// - [`KvError::EmptyWatchRange`](crate::error::KvError::EmptyWatchRange) if the range cannot
+    /// - [`KvError::EmptyWatchRange`] if the range cannot
     ///   contain any key.
-    /// - [`KvError::TooManyWatches`](crate::error::KvError::TooManyWatches) if the member has as
+    /// - [`KvError::TooManyWatches`] if the member has as
     ///   many watchers as it allows.
-    /// - [`KvError::LimitExceeded`](crate::error::KvError::LimitExceeded) if a prefix has as many.
-    /// - [`KvError::Compacted`](crate::error::KvError::Compacted) for a negative start revision. If
+    /// - [`KvError::LimitExceeded`] if a prefix has as many.
+    /// - [`KvError::Compacted`] for a negative start revision. If
     ///   a positive start revision was compacted, this call succeeds and the watcher returns the
     ///   error as its first item.
     /// - Otherwise the [errors of every request](crate::Client#errors).
@@ -118,7 +120,7 @@ impl WatchResponse {
 /// start revision: also to a slow reader, after a change of the leader, and after the member
 /// received a snapshot. Undelivered events stay in the store and take no memory. Only a compaction
 /// can overtake a slow reader; the watch then ends with
-/// [`KvError::Compacted`](crate::error::KvError::Compacted).
+/// [`KvError::Compacted`].
 ///
 /// A watch ends with its first error. To resume it, on this member after a restart or on another
 /// member, start a new watch at [`Self::next_revision`].
@@ -137,7 +139,7 @@ impl WatchResponse {
 ///
 /// # Errors
 ///
-/// The last item is [`KvError::Compacted`](crate::error::KvError::Compacted) if the next revision
+/// The last item is [`KvError::Compacted`] if the next revision
 /// was compacted, [`Error::Stopped`] if the member has stopped, or [`Error::Store`] if its state
 /// could not be read.
 pub struct Watcher {
@@ -151,6 +153,7 @@ pub struct Watcher {
     /// The rest of a response that is returned event by event, in reverse order.
     begun: Option<WatchResponse>,
     point: YieldPoint,
+    history: HistorySpan,
     ended: bool,
 }
 
@@ -158,6 +161,7 @@ impl Watcher {
     /// Creates a watch that starts at `revision`.
     pub(crate) fn new(client: Client, permit: WatchPermit, watch: &Watch, revision: i64) -> Self {
         Self {
+            history: client.history_losses().present_span(),
             client,
             _permit: permit,
             query: watch.query(revision),
@@ -230,7 +234,7 @@ impl Watcher {
     ///
     /// # Errors
     ///
-    /// [`KvError::Compacted`](crate::error::KvError::Compacted) if the next revision was compacted,
+    /// [`KvError::Compacted`] if the next revision was compacted,
     /// and the [errors of every request](crate::Client#errors).
     pub fn progress(&self) -> Pending<Option<i64>> {
         if self.begun.is_some() {
@@ -336,9 +340,17 @@ impl Watcher {
         )
     }
 
+    /// Returns the error after a loss of history. The keys must be read again, as after a
+    /// compaction.
+    fn overtaken(&self) -> Error {
+        let requested = self.query.from.revision;
+        KvError::Compacted { requested, compact_revision: requested + 1 }.into()
+    }
+
     /// Accepts a response; `None` if there is nothing to deliver.
     fn accept(&mut self, reply: Result<Response, Error>) -> Option<Result<WatchResponse, Error>> {
         self.pending = None;
+        let reply = if self.history.is_over() { Err(self.overtaken()) } else { reply };
         let WatchUpdate { header, batch } = match reply {
             Ok(Response::Watch(reply)) => reply,
             Ok(_) => unreachable!("a request is answered in kind"),

@@ -7,18 +7,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::client::Client;
+use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::recipe_error::RecipeError;
-use crate::client::keys::mirror::{Mirror, ValueParser, parser};
-use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
+use crate::client::keys::mirror::content::{MirrorContent, typed};
+use crate::client::keys::mirror::{Mirror, MirrorUpdater, parser};
 
 /// The parsed value of a key, which is parsed again in the background whenever the key changes.
 ///
 /// [`Self::get`] sends no request, so it can be called as often as necessary. The value lags behind
 /// the cluster by the replication delay of this member; a disconnected member keeps its last value.
 ///
-/// A value that cannot be parsed only sets [`LiveState::problem`]. The default applies while the
-/// key does not exist, and until its first valid value since this was opened.
+/// The default applies only while the key does not exist. A value that cannot be parsed raises the
+/// problem `bad_values`, and the last valid one stays. A process that starts finds that in the
+/// history. Without one, reads fail until the value is repaired.
 ///
 /// ```
 /// use quorate::recipes::LiveConfig;
@@ -26,9 +28,9 @@ use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
 /// let workers = LiveConfig::from_text(&node, "config/workers", 4).wait()?;
-/// assert_eq!(*workers.get(), 4);
+/// assert_eq!(*workers.get()?, 4);
 ///
-/// let before = workers.state();
+/// let before = workers.state()?;
 /// node.put("config/workers", "16").wait()?;
 /// let after = workers.changed(before.revision).wait()?;
 /// assert_eq!(*after.value, 16);
@@ -40,7 +42,8 @@ use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct LiveConfig<T> {
-    states: Arc<Mirror<LiveState<T>>>,
+    mirror: Arc<Mirror>,
+    default: Arc<T>,
 }
 
 /// The state of a [`LiveConfig`] at one moment.
@@ -64,7 +67,7 @@ impl<T: FromStr<Err: Display> + Send + Sync + 'static> LiveConfig<T> {
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// node.put("workers", "16").wait()?;
     /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
-    /// assert_eq!(*workers.get(), 16);
+    /// assert_eq!(*workers.get()?, 16);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
@@ -91,14 +94,14 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let size = |value: &[u8]| value.try_into().map(u32::from_be_bytes);
     /// let workers = LiveConfig::open(&node, "config/workers", 4, size).wait()?;
-    /// assert_eq!(*workers.get(), 4);
+    /// assert_eq!(*workers.get()?, 4);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors). A value that cannot be parsed is no
-    /// error, but a [`LiveState::problem`].
+    /// error here, so that the process can start and take its repair.
     pub fn open<E: Display>(
         client: &Client,
         key: impl Into<Bytes>,
@@ -107,10 +110,10 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     ) -> LazyRequest<Self> {
         let client = client.clone();
         let key = key.into();
-        let derive = derive_states(Arc::new(default), parser(parse));
+        let parse = parser(parse);
         LazyRequest::new(client.runtime(), async move {
-            let follower = KeyFollower::of_key(&client, key);
-            Ok(Self { states: Arc::new(Mirror::open(client, follower, derive).await?) })
+            let mirror = Mirror::open(MirrorUpdater::of_key(&client, key, parse)).await?;
+            Ok(Self { mirror, default: Arc::new(default) })
         })
     }
 
@@ -120,11 +123,16 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// # use quorate::recipes::LiveConfig;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
-    /// assert_eq!(*workers.get(), 4);
+    /// assert_eq!(*workers.get()?, 4);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn get(&self) -> Arc<T> {
-        self.states.value().value.clone()
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::BadValue`] if the key exists, and no valid value of it is known. Once the
+    /// updates have ended for good, their error, such as [`Error::Stopped`].
+    pub fn get(&self) -> Result<Arc<T>, Error> {
+        self.value_in(&*self.mirror.current()?)
     }
 
     /// Returns the value, its revision, and the problem of a newer value.
@@ -132,23 +140,28 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// ```
     /// # use quorate::recipes::LiveConfig;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("workers", "16").wait()?;
     /// node.put("workers", "many").wait()?;
     /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
-    /// assert!(workers.state().problem.is_some());
+    /// assert!(workers.state()?.problem.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn state(&self) -> LiveState<T> {
-        LiveState::clone(&self.states.value())
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`].
+    pub fn state(&self) -> Result<LiveState<T>, Error> {
+        self.state_in(&*self.mirror.current()?)
     }
 
     /// Waits for a state that is newer than `after`, the [revision](LiveState::revision) of an
-    /// earlier state. The new value may be valid or not.
+    /// earlier state. The new value may be valid or not. It waits on while no valid one is known.
     ///
     /// ```
     /// # use quorate::recipes::LiveConfig;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
-    /// let seen = workers.state().revision;
+    /// let seen = workers.state()?.revision;
     /// node.put("workers", "16").wait()?;
     /// assert_eq!(*workers.changed(seen).wait()?.value, 16);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -156,53 +169,30 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     ///
     /// # Errors
     ///
-    /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
+    /// [`Error::Stopped`] if the member has stopped, or the error that ended
     /// the watch of the key. The value no longer changes then.
     pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
-        let states = self.states.clone();
-        LazyRequest::new(states.client.runtime(), async move {
-            states.until(|state| state.revision > after).await.map(Arc::unwrap_or_clone)
+        let live = self.clone();
+        LazyRequest::new(self.mirror.client.runtime(), async move {
+            let is_new =
+                |content: &MirrorContent| content.changed > after && content.get(b"").is_ok();
+            live.state_in(&*live.mirror.until(&is_new).await?)
         })
     }
-}
 
-/// Returns a function that follows the key, and returns each new state.
-fn derive_states<T>(
-    default: Arc<T>,
-    parse: ValueParser<T>,
-) -> impl FnMut(KeyUpdate) -> Option<LiveState<T>> {
-    let absent = move |revision| LiveState { value: default.clone(), revision, problem: None };
-    let mut state = absent(0);
-    let mut is_unseen = true;
-    move |update| {
-        match update {
-            KeyUpdate::Reset(_) => is_unseen = true,
-            // The value was read again after a gap in which it did not change.
-            KeyUpdate::Put(kv) if kv.mod_revision == state.revision => is_unseen = false,
-            KeyUpdate::Put(kv) => {
-                is_unseen = false;
-                let revision = kv.mod_revision;
-                let problem = parse(&kv.value).map(|value| state.value = Arc::new(value)).err();
-                let key = String::from_utf8_lossy(&kv.key).into_owned();
-                state.problem =
-                    problem.map(|reason| RecipeError::BadValue { key, revision, reason });
-                state.revision = revision;
-            }
-            KeyUpdate::Delete(kv) => state = absent(kv.mod_revision),
-            KeyUpdate::Reached(revision) => {
-                if std::mem::take(&mut is_unseen) {
-                    state = absent(revision);
-                }
-                return Some(state.clone());
-            }
-        }
-        None
+    fn value_in(&self, content: &MirrorContent) -> Result<Arc<T>, Error> {
+        Ok(content.get(b"")?.map_or_else(|| self.default.clone(), typed))
+    }
+
+    fn state_in(&self, content: &MirrorContent) -> Result<LiveState<T>, Error> {
+        let value = self.value_in(content)?;
+        Ok(LiveState { value, revision: content.changed, problem: content.problem(b"") })
     }
 }
 
 impl<T> Clone for LiveConfig<T> {
     fn clone(&self) -> Self {
-        Self { states: self.states.clone() }
+        Self { mirror: self.mirror.clone(), default: self.default.clone() }
     }
 }
 
@@ -214,8 +204,9 @@ impl<T> Clone for LiveState<T> {
     }
 }
 
-impl<T: std::fmt::Debug> std::fmt::Debug for LiveConfig<T> {
+impl<T> std::fmt::Debug for LiveConfig<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("LiveConfig").field(&self.states.value()).finish()
+        let revision = self.mirror.last().changed;
+        f.debug_struct("LiveConfig").field("revision", &revision).finish_non_exhaustive()
     }
 }

@@ -1,5 +1,6 @@
 //! A service registry: the live instances of each service and their addresses.
 
+mod heartbeats;
 mod instance;
 mod instances;
 
@@ -19,6 +20,7 @@ use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::{Range, create_revision, delete, lease, put};
 use instance::InstanceRecord;
 
+pub use heartbeats::Heartbeats;
 pub use instance::Instance;
 pub use instances::{InstanceChange, Instances};
 
@@ -147,13 +149,10 @@ impl ServiceRegistry {
     /// [`RecipeError::InvalidName`] if the name is empty or contains a slash, and the [errors of
     /// every request](crate::Client#errors).
     pub fn instances(&self, client: &Client, service: &str) -> Pending<Vec<Instance>> {
-        let prefix = match self.service_prefix(service) {
-            Ok(prefix) => prefix,
-            Err(error) => return Pending::ready(Err(error)),
-        };
-        client.range(Range::prefix(prefix.clone())).then(move |found| {
-            Ok(found.kvs.iter().filter_map(|kv| Instance::of(&prefix, kv)).collect())
-        })
+        match self.service_prefix(service) {
+            Ok(prefix) => instances_below(client, prefix),
+            Err(error) => Pending::ready(Err(error)),
+        }
     }
 
     /// Watches the instances of a service: returns the instances that are live when the iterator is
@@ -188,6 +187,12 @@ impl ServiceRegistry {
         check_name(name)?;
         Ok(self.service_prefix(service)? + name)
     }
+}
+
+fn instances_below(client: &Client, prefix: String) -> Pending<Vec<Instance>> {
+    client.range(Range::prefix(prefix.clone())).then(move |found| {
+        Ok(found.kvs.iter().filter_map(|kv| Instance::of(&prefix, kv)).collect())
+    })
 }
 
 /// Rejects names with a slash, which would belong to another service.

@@ -83,7 +83,7 @@ impl Session {
             // Behind a long command, a grant takes so long that it proves little time to live.
             let now = client.now();
             if now - asked > Duration::from_secs(granted.ttl.unsigned_abs()) / 2
-                && client.lease_keep_alive(granted.id).await.is_ok_and(|renewed| renewed.ttl > 0)
+                && client.lease_keep_alive(granted.id).await.is_ok()
             {
                 asked = now;
             }

@@ -73,10 +73,12 @@ impl Drop for PendingTake {
         let Some(work) = self.work.take() else { return };
         self.retries.make_endless();
         let items = self.items.clone();
+        let open = self.items.client().begin_return();
         in_background(self.items.client(), async move {
             if let Ok(TakeOutcome::Taken(item)) = work.await {
                 items.put_back(item).await;
             }
+            drop(open);
         });
     }
 }

@@ -1,5 +1,8 @@
 //! A limit on requests that all processes share.
 
+#[cfg(feature = "axum")]
+pub(crate) mod layer;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -58,6 +61,13 @@ impl RateLimit {
     /// not be zero. All processes must use the same window for one name.
     pub fn new(client: &Client, name: impl Into<String>, permits: u32, window: Duration) -> Self {
         Self { client: client.clone(), name: name.into(), permits, window, clock: Arc::default() }
+    }
+
+    /// Returns the same limit with another number of permits, for the subjects of another plan.
+    /// What a subject has used in this window still counts.
+    #[must_use]
+    pub fn with_permits(&self, permits: u32) -> Self {
+        Self { permits, ..self.clone() }
     }
 
     /// Takes `count` permits of a subject, or none if fewer are left. It does not wait for them.

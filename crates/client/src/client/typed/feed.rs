@@ -1,20 +1,17 @@
 //! All values of a collection, and then each of their changes.
 
-use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::task::{Context, Poll, ready};
 
-use quorate_kv_api::{KvError, LimitKind};
 use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Json, Typed, ValueDecoder};
+#[cfg(doc)]
 use crate::client::Client;
-use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
-use crate::client::base::lazy_call::LazyCall;
-use crate::client::base::pending::Pending;
 use crate::client::base::streamed::Streamed;
-use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
+use crate::client::keys::watch::feed::KeyFeed;
+use crate::client::keys::watch::follower::KeyUpdate;
 
 /// An item of a [`Feed`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,19 +47,6 @@ pub struct Feed<T, E = Json> {
     keys: KeyFeed,
     reader: ValueDecoder<E>,
     values: PhantomData<fn() -> T>,
-}
-
-/// The part of a feed that does not depend on the type of its values.
-struct KeyFeed {
-    client: Client,
-    /// `None` after the last item.
-    follower: Option<KeyFollower>,
-    /// The wait after an error that passes.
-    pause: Option<Pending<()>>,
-    /// A reset waits for the first values, so that a view keeps its last ones during an outage.
-    reset: Option<KeyUpdate>,
-    /// The update that follows the reset.
-    held: Option<KeyUpdate>,
 }
 
 impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
@@ -152,58 +136,4 @@ impl<T, E> std::fmt::Debug for Feed<T, E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Feed").finish_non_exhaustive()
     }
-}
-
-impl KeyFeed {
-    fn new(client: &Client, prefix: String) -> Self {
-        let follower = Some(KeyFollower::of_prefix(client, prefix.into()));
-        Self { client: client.clone(), follower, pause: None, reset: None, held: None }
-    }
-
-    fn wait(&mut self) -> Option<Result<KeyUpdate, Error>> {
-        let client = self.client.clone();
-        LazyCall::new(&client, poll_fn(|context| self.poll_next(context))).wait()
-    }
-
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<KeyUpdate, Error>>> {
-        if let Some(update) = self.held.take() {
-            return Poll::Ready(Some(Ok(update)));
-        }
-        let Some(follower) = &mut self.follower else { return Poll::Ready(None) };
-        let failure = loop {
-            if let Some(pause) = &mut self.pause {
-                if let Err(stopped) = ready!(pause.poll_result(context)) {
-                    break stopped;
-                }
-                self.pause = None;
-            }
-            match ready!(follower.poll(context)) {
-                Ok(reset @ KeyUpdate::Reset(_)) => self.reset = Some(reset),
-                Ok(update) => {
-                    let Some(reset) = self.reset.take() else {
-                        return Poll::Ready(Some(Ok(update)));
-                    };
-                    self.held = Some(update);
-                    return Poll::Ready(Some(Ok(reset)));
-                }
-                Err(error) if error.is_retryable() && !is_limit_of_watches(&error) => {
-                    self.pause = Some(self.client.after(RETRY_INTERVAL));
-                }
-                Err(error) => break error,
-            }
-        };
-        self.follower = None;
-        Poll::Ready(Some(Err(failure)))
-    }
-}
-
-/// Such a refusal may last for good, and each further attempt would read all values again.
-fn is_limit_of_watches(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Refused(
-            KvError::TooManyWatches { .. }
-                | KvError::LimitExceeded { kind: LimitKind::Watches, .. }
-        )
-    )
 }

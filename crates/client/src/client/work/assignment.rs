@@ -1,19 +1,53 @@
 //! Shards that are spread over the living replicas.
 
+mod health;
 mod layout;
 mod participant;
+mod runner;
 mod shard;
+mod shift;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use self::participant::Participant;
+pub use self::runner::ShardRunner;
 pub use self::shard::Shard;
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
+
+impl Client {
+    /// Returns a runner for work that runs in one process at a time: leader election. Every replica
+    /// runs it with the same name, and the one that has waited longest gets the work.
+    ///
+    /// It is an [`Assignment::singleton`] with the default times, whose keys are below
+    /// `/quorate/singletons/NAME/`.
+    ///
+    /// ```
+    /// # let db = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// # let signal = db.after(std::time::Duration::from_millis(100));
+    /// let reports = db.singleton("reports").until(signal).run(async |lead| {
+    ///     lead.txn().then(quorate::add("reports/count", 1)).commit().await.map(drop)
+    /// });
+    /// reports.wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn singleton(&self, name: impl AsRef<str>) -> ShardRunner {
+        Assignment::singleton(self, format!("{SINGLETONS}{}", name.as_ref())).runner()
+    }
+
+    /// Sets the name under which runners own their shards. Applications must not use it.
+    #[doc(hidden)]
+    pub fn set_process_name(&self, name: String) {
+        self.local.part::<ProcessName>().0.get_or_init(|| name);
+    }
+}
+
+#[derive(Default)]
+struct ProcessName(OnceLock<String>);
 
 /// A fixed number of shards, each of which has at most one owner among the replicas that have
 /// joined.
@@ -86,39 +120,65 @@ impl Assignment {
         Self { handover_timeout, ..self }
     }
 
+    /// Returns a runner, which joins and runs a handler for each shard that this process gets. To
+    /// [route](Shards::route) requests as well, use [`Self::join`] and [`Shards::runner`].
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::{Assignment, Shard};
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # async fn poll_feeds(_: &Shard) -> Result<(), Error> { Ok(()) }
+    /// Assignment::new(db, "feeds", 64).runner().run(poll_feeds).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn runner(&self) -> ShardRunner {
+        ShardRunner::new(self.clone(), None)
+    }
+
     /// Joins under the name that [`Shards::owner_of`] returns, such as an address. The shards
-    /// arrive moments later.
+    /// arrive moments later. Without a quorum it returns after the timeout of a request, and joins
+    /// in the background.
     ///
     /// ```
     /// # use quorate::{Client, Error};
     /// # use quorate::recipes::Assignment;
     /// # async fn example(db: &Client) -> Result<(), Error> {
-    /// # fn spawn_poller(_: quorate::recipes::Shard) {}
-    /// let shards = Assignment::new(db, "feeds", 64).join("10.0.0.1:8080").await?;
-    /// while let Some(shard) = shards.next().await? {
-    ///     // The task works until `shard.revoked()` completes, and then drops the shard.
-    ///     spawn_poller(shard);
-    /// }
+    /// let shards = Assignment::new(db, "carts", 64).join("10.0.0.1:8080").await?;
+    /// let route = shards.route("cart-7").await?;
     /// # Ok(()) }
     /// ```
     ///
     /// # Errors
     ///
-    /// [`RecipeError::InvalidSetting`] or [`RecipeError::CountsDiffer`] for the count, and the
-    /// errors of [`Client::put`].
+    /// [`RecipeError::InvalidSetting`] or [`RecipeError::CountsDiffer`] for the count, and those
+    /// errors of [`Client::put`] that do not pass.
     pub fn join(&self, replica: impl Into<String>) -> LazyRequest<Shards> {
         self.join_as(replica.into())
     }
 
     fn join_as(&self, replica: String) -> LazyRequest<Shards> {
+        let assignment = self.clone();
+        LazyRequest::new(self.client.runtime(), async move {
+            assignment.check()?;
+            let participant = Participant::join(assignment, replica).await?;
+            Ok(Shards(Arc::new(LeaveOnDrop(participant))))
+        })
+    }
+
+    /// Joins in the background, under the name of the process.
+    fn start(&self) -> Result<Shards, Error> {
+        self.check()?;
+        let known = self.client.local.part::<ProcessName>().0.get().cloned();
+        let name = known.unwrap_or_else(|| self.client.runtime.unique().to_string());
+        Ok(Shards(Arc::new(LeaveOnDrop(Participant::start(self.clone(), name)))))
+    }
+
+    fn check(&self) -> Result<(), Error> {
         if !(1..=SHARDS_MAX).contains(&self.count) {
             let reason = format!("it is {}, expected 1 to {SHARDS_MAX}", self.count);
-            return LazyRequest::ready(Err(RecipeError::invalid("number of shards", reason)));
+            return Err(RecipeError::invalid("number of shards", reason));
         }
-        let joined = Participant::join(self.clone(), replica);
-        LazyRequest::new(self.client.runtime(), async {
-            Ok(Shards(Arc::new(LeaveOnDrop(joined.await?))))
-        })
+        Ok(())
     }
 
     /// Returns the prefix of a kind of keys, or one of them.
@@ -185,8 +245,17 @@ impl Shards {
         self.0.0.failure()
     }
 
-    /// Waits for a shard that this replica owns and that no such call has returned, to start its
-    /// work. Returns `None` once the replica leaves or its member has stopped.
+    /// Returns a runner for the shards that this replica gets. Its signal lets the replica leave.
+    pub fn runner(&self) -> ShardRunner {
+        ShardRunner::new(self.0.0.assignment.clone(), Some(self.clone()))
+    }
+
+    /// Waits for a shard that this replica owns and that no such call or runner has received.
+    /// Returns `None` once the replica leaves or its member has stopped.
+    ///
+    /// Keep the shard until it is revoked. If its work fails, nothing starts that again, and the
+    /// problem `shard_failing` follows a minute after the shard is dropped. So prefer
+    /// [`Self::runner`].
     ///
     /// # Errors
     ///
@@ -222,6 +291,8 @@ impl std::fmt::Debug for Shards {
         f.debug_tuple("Shards").field(&self.0.0.assignment).finish()
     }
 }
+
+const SINGLETONS: &str = "/quorate/singletons/";
 
 /// The replicas, by their leases. The value is the number of shards.
 const REPLICAS: &str = "replicas/";

@@ -1,10 +1,12 @@
 //! Delivery of every change of a prefix to a handler.
 
+mod authors;
 mod consumer;
 mod keeper;
 mod monitor;
 mod records;
 mod runner;
+mod skipping;
 mod turn;
 
 use std::future::poll_fn;
@@ -16,7 +18,7 @@ use quorate_kv_api::delivery::{
     is_delivered,
 };
 use quorate_kv_api::generation::may_be_lost;
-use quorate_kv_api::{CommandResponse, KvError, Response, ViewQuery};
+use quorate_kv_api::{Change, CommandResponse, KvError, Response, ViewQuery};
 use quorate_types::Backoff;
 
 pub use self::records::{FailedChange, Lag};
@@ -36,6 +38,9 @@ use crate::client::work::stop::WorkStop;
 /// them is the consumer, and another one takes over when it fails. The position is stored in the
 /// cluster after each batch of changes and at least every second, so the next consumer repeats at
 /// most those. Make the handler idempotent; key and revision identify a change.
+///
+/// It skips nothing: while the handler fails, later changes wait. After a minute that is the
+/// problem `delivery_behind`, which names the change.
 ///
 /// A consumer that is suspended for longer than its [session](Self::session_ttl) may finish one
 /// call of the handler after another has taken over. It cannot move the position.
@@ -66,7 +71,7 @@ pub struct Delivery {
     /// The name and a slash.
     folder: String,
     prefix: Bytes,
-    attempts_max: u32,
+    attempts_max: Option<u32>,
     backoff: Backoff,
     held_revisions_max: u64,
     session_ttl: Duration,
@@ -83,7 +88,7 @@ impl Delivery {
             client: client.clone(),
             folder: format!("{}/", name.into()),
             prefix: prefix.into(),
-            attempts_max: 20,
+            attempts_max: None,
             backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
             held_revisions_max: 1_000_000,
             session_ttl: Duration::from_secs(10),
@@ -92,13 +97,15 @@ impl Delivery {
         }
     }
 
-    /// Sets after how many failed calls in a row a change is [moved aside](Self::failed). Default
-    /// 20, which takes six minutes. Every change is tried at least once; with [`u32::MAX`] a
-    /// failing change blocks all later ones, as it does while there is no space for its record. A
-    /// new consumer counts from the start.
+    /// Lets a change be [moved aside](Self::failed) after so many failed calls in a row; 20 take
+    /// six minutes. An outage of the receiver then skips changes, too. Default: never, so a failing
+    /// change blocks all later ones until it succeeds or is [skipped](Self::skip).
+    ///
+    /// Every change is tried at least once, and stays while there is no space for its record. A new
+    /// consumer counts from the start.
     #[must_use]
     pub fn attempts_max(self, attempts_max: u32) -> Self {
-        Self { attempts_max, ..self }
+        Self { attempts_max: Some(attempts_max), ..self }
     }
 
     /// Sets the pause after the first failed call, which doubles up to `max`. Default 100 ms and
@@ -223,33 +230,31 @@ impl Delivery {
     /// [`RecipeError::NoDelivery`], [`KvError::Compacted`] if a compaction has overtaken the
     /// position, and the [errors of every request](crate::Client#errors).
     pub fn lag(&self) -> LazyRequest<Lag> {
-        self.lag_up_to(Lag::CHANGES_MAX)
-    }
-
-    pub(super) fn lag_up_to(&self, changes_max: u64) -> LazyRequest<Lag> {
         let delivery = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
-            let now = delivery.client.confirm_revision().await?;
-            let (position, _) = delivery.state().await?;
-            let after = (position.revision - 1).min(now);
-            let mut lag = Lag { revisions: now - after, changes: 0, oldest: None };
-            if after == now {
-                return Ok(lag);
-            }
-            let mut history =
-                delivery.client.history(delivery.prefix.clone()).after(after).until(now);
-            let mut seen = Position::at(position.revision);
-            while lag.changes < changes_max
-                && let Some(change) = poll_fn(|context| history.poll_next(context)).await
-            {
-                let change = change?;
-                if delivery.receives(&change.key) && seen.pass(change.revision) > position {
-                    lag.oldest = if lag.changes == 0 { change.time } else { lag.oldest };
-                    lag.changes += 1;
-                }
-            }
-            Ok(lag)
+            Ok(delivery.waiting(Lag::CHANGES_MAX).await?.0)
         })
+    }
+
+    /// Counts the changes that wait. Also returns the first one, and the position after it.
+    async fn waiting(&self, changes_max: u64) -> Result<(Lag, Option<(Change, Position)>), Error> {
+        let now = self.client.confirm_revision().await?;
+        let (position, _) = self.state().await?;
+        let after = (position.revision - 1).min(now);
+        let mut lag = Lag { revisions: now - after, changes: 0, oldest: None };
+        let mut first = None;
+        let mut history = self.client.history(self.prefix.clone()).after(after).until(now);
+        let mut seen = Position::at(position.revision);
+        while after < now
+            && lag.changes < changes_max
+            && let Some(change) = poll_fn(|context| history.poll_next(context)).await.transpose()?
+        {
+            if self.receives(&change.key) && seen.pass(change.revision) > position {
+                lag.changes += 1;
+                lag.oldest = first.get_or_insert((change, seen)).0.time;
+            }
+        }
+        Ok((lag, first))
     }
 
     /// Returns the oldest 100 changes that were moved aside. They stay until [`Self::discard`].
@@ -270,7 +275,9 @@ impl Delivery {
     /// [`RecipeError::BadValue`], and the [errors of every request](crate::Client#errors).
     pub fn failed(&self) -> Pending<Vec<FailedChange>> {
         let records = self.client.list(Range::prefix(self.key(FAILED)).limit(FAILED_LISTED));
-        records.then(|records| records.into_iter().map(FailedChange::decode).collect())
+        let prefix = self.prefix.clone();
+        let decode = move |record| FailedChange::decode(&prefix, record);
+        records.then(|records| records.into_iter().map(decode).collect())
     }
 
     /// Deletes a change that was moved aside.
@@ -316,8 +323,7 @@ impl Delivery {
     async fn state(&self) -> Result<(Position, DeliveryState), Error> {
         let query = ViewQuery::Delivery(self.key(POSITION));
         let Response::Delivery(Some(state)) = self.client.view(query).await? else {
-            let name = self.folder[..self.folder.len() - 1].to_owned();
-            return Err(RecipeError::NoDelivery { name }.into());
+            return Err(RecipeError::NoDelivery { name: self.name().to_owned() }.into());
         };
         let position = state.position.ok_or_else(|| RecipeError::BadValue {
             key: format!("{}{POSITION}", self.folder),
@@ -325,6 +331,10 @@ impl Delivery {
             reason: "expected a position such as 17+3".to_owned(),
         })?;
         Ok((position, state))
+    }
+
+    fn name(&self) -> &str {
+        &self.folder[..self.folder.len() - 1]
     }
 
     fn key(&self, name: &str) -> Bytes {

@@ -40,13 +40,14 @@ impl Client {
         self.set_deadline(&self.process_work().deadline, deadline);
     }
 
-    /// Returns whether a shutdown still has to wait for them, or for a write that has not left.
-    /// Applications must not use it.
+    /// Returns whether a shutdown still has to wait for them, for a write that has not left, or for
+    /// an item that is being put back. Applications must not use it.
     #[doc(hidden)]
     pub fn has_work(&self) -> bool {
         let work = self.process_work();
-        (work.guards.load(Ordering::SeqCst) > 0 || self.has_unsent_writes())
-            && work.deadline.lock().is_none_or(|it| self.now() < it + RETURN_TIME)
+        let is_busy = work.guards.load(Ordering::SeqCst) > 0 || self.has_unsent_writes();
+        (is_busy && work.deadline.lock().is_none_or(|it| self.now() < it + RETURN_TIME))
+            || self.has_open_returns()
     }
 
     /// Waits until that is over. Applications must not use it.

@@ -16,6 +16,7 @@ use super::{RequestOrder, Route, Switch};
 use crate::client::base::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::base::error::Error;
 use crate::client::base::pending::{Pending, Wait};
+use crate::client::base::remote_error::RemoteError;
 use crate::client::base::status::{Consensus, Status};
 use crate::dispatch::{in_own_time, shows_lost_log_history};
 
@@ -95,22 +96,24 @@ impl Backend for SwitchBackend {
                 Ok(response)
             })
         };
-        let seen = self.switch.revision_seen.load(Ordering::Relaxed);
+        let (loss_count, seen) = self.switch.history_seen();
         let pending = self.switch.send(order, timeout, submit);
+        let backend = self.clone();
         Pending::waiting(Box::new(RoutedRequest {
-            backend: self.clone(),
+            backend,
             pending,
             query: None,
             seen,
+            loss_count,
         }))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
         let deadline = self.switch.runtime.now() + timeout;
-        let seen = self.switch.revision_seen.load(Ordering::Relaxed);
+        let (loss_count, seen) = self.switch.history_seen();
         let pending = self.start_query(query.clone(), timeout);
-        let query = Some((query, deadline));
-        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query, seen }))
+        let (backend, query) = (self.clone(), Some((query, deadline)));
+        Pending::waiting(Box::new(RoutedRequest { backend, pending, query, seen, loss_count }))
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
@@ -163,9 +166,38 @@ struct RoutedRequest {
     query: Option<(Query, Instant)>,
     /// The highest revision of any response before this request.
     seen: i64,
+    loss_count: Option<u64>,
+}
+
+impl Switch {
+    /// Returns the number of losses, and the highest revision since the last one.
+    fn history_seen(&self) -> (Option<u64>, i64) {
+        (self.loss_count(), self.revision_seen.load(Ordering::Relaxed))
+    }
 }
 
 impl RoutedRequest {
+    /// Returns the result of a request during which history was lost, or repeats a read.
+    fn after_loss(&mut self, result: Result<Response, Error>) -> Option<Result<Response, Error>> {
+        let switch = &self.backend.switch;
+        let Some((query, deadline)) = &self.query else {
+            return Some(match result {
+                Err(Error::Remote(RemoteError::HistoryLost)) => Err(Error::TimedOut),
+                // The cluster that has acknowledged it may be the one that was given up.
+                Ok(_) | Err(Error::Stopped(_)) => Err(Error::OutcomeUnknown),
+                refused => refused,
+            });
+        };
+        let left = deadline.saturating_since(switch.runtime.now());
+        // A watcher notices the loss itself.
+        if left < REPEAT_PAUSE || matches!(query, Query::Watch(_) | Query::WatchNow(_)) {
+            return Some(Err(Error::TimedOut));
+        }
+        (self.loss_count, self.seen) = switch.history_seen();
+        self.pending = self.backend.repeat_query(query.clone(), left);
+        None
+    }
+
     /// Returns the result for the caller, or `None` if the request goes on.
     fn finish(&mut self, result: Result<Response, Error>) -> Option<Result<Response, Error>> {
         let result = self.end_or_repeat(result)?;
@@ -178,11 +210,17 @@ impl RoutedRequest {
         result: Result<Response, Error>,
     ) -> Option<Result<Response, Error>> {
         let switch = &self.backend.switch;
+        if switch.loss_count() != self.loss_count {
+            return self.after_loss(result);
+        }
         switch.note(&result);
         let is_lost =
             shows_lost_log_history(self.query.as_ref().map(|it| &it.0), &result, self.seen);
         if is_lost {
             switch.lose_log_history();
+        }
+        if switch.loss_count() != self.loss_count {
+            return self.after_loss(result);
         }
         let is_stopped = is_lost || result.as_ref().is_err_and(Error::is_of_stopped_member);
         if let Some(failure) = is_stopped.then(|| switch.failure()).flatten() {

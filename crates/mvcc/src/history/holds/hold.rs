@@ -162,5 +162,6 @@ pub(crate) fn delivery_state(
         stored_at: header.revision.main,
         consumer: if source.has_lease(consumer)? { consumer } else { 0 },
         is_displaced,
+        prefix: hold.progress.prefix,
     }))
 }

@@ -1,4 +1,4 @@
-//! The seeded bugs of expiries, fences, namespaces, indexes, jumps and the owners of leases.
+//! The seeded bugs of expiries, fences, namespaces, indexes, jumps, leases, singletons and caches.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_values {
@@ -27,6 +27,14 @@ macro_rules! with_bugs_of_values {
             M529,
             /// Any user may use a lease without keys.
             M530,
+            /// Replicas that may lose data never give the order to continue.
+            M531,
+            /// A runner does not start a handler again that has failed.
+            M532,
+            /// The transaction of a shard has no fence.
+            M533,
+            /// A cache that is loaded does not look for the last valid value of a key.
+            M534,
         }
     };
 }

@@ -18,14 +18,20 @@ impl WorkFault {
             Self::Failing(_) => ProblemKind::ScheduleFailing,
             Self::Ahead(_) => ProblemKind::ScheduleAhead,
             Self::SkippedTicks(_) => ProblemKind::TicksSkipped,
-            Self::Undelivered(_) => ProblemKind::DeliveryBehind,
+            Self::Undelivered(_) | Self::Blocked { .. } => ProblemKind::DeliveryBehind,
+            Self::HandlerFailing(_) | Self::DroppedShards(_) => ProblemKind::ShardFailing,
             Self::FailedChanges(_) => ProblemKind::ChangesFailed,
-            Self::Ended(_) => ProblemKind::RunnerEnded,
+            Self::Ended(_) | Self::CacheEnded(_) | Self::TaskFailed(_) => ProblemKind::RunnerEnded,
             Self::Refused(_) => ProblemKind::WorkRefused,
             Self::Duplicates(_) => ProblemKind::IndexDuplicates,
             Self::OtherTerms => ProblemKind::IndexDiffers,
             Self::MalformedValues(_) => ProblemKind::BadValues,
         }
+    }
+
+    /// Returns whether it outlasts the work that it is about.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(self, Self::Ended(_) | Self::TaskFailed(_))
     }
 
     fn cause(&self) -> String {
@@ -48,6 +54,13 @@ impl WorkFault {
             Self::Undelivered(time) => {
                 format!("a change has waited for {} s, and holds later ones up", time.as_secs())
             }
+            Self::Blocked { revision, time } => {
+                format!("the change at revision {revision} has blocked it for {} s", time.as_secs())
+            }
+            Self::HandlerFailing(count) => format!("failures of its handler in a row: {count}"),
+            Self::DroppedShards(count) => format!("shards on which no task works: {count}"),
+            Self::CacheEnded(error) => format!("the updates of its cache have ended: {error}"),
+            Self::TaskFailed(reason) => format!("the task has ended: {reason}"),
             Self::FailedChanges(count) => format!("changes that were moved aside: {count}"),
             Self::Ended(error) => format!("its runner has ended: {error}"),
             Self::Refused(error) => format!("nothing can be claimed or indexed: {error}"),

@@ -1,81 +1,78 @@
 //! The content of a cached prefix at one revision.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::Instant;
-use rpds::RedBlackTreeMapSync;
+
+use crate::client::base::error::Error;
+#[cfg(doc)]
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::mirror::content::{MirrorContent, borrowed};
 
 /// The values of a [`Cached`](super::Cached) prefix at one revision, by name. Views share the
-/// values that are equal in them.
+/// values that are equal in them, and are cheap to clone.
 pub struct CachedView<T = Bytes> {
-    pub(super) values: RedBlackTreeMapSync<Bytes, Arc<T>>,
-    pub(super) invalid: RedBlackTreeMapSync<Bytes, String>,
-    pub(super) revision: i64,
-    /// The view has every write that was acknowledged before this time.
-    pub(super) confirmed: Instant,
+    content: Arc<MirrorContent>,
+    values: PhantomData<Arc<T>>,
 }
 
-impl<T> CachedView<T> {
-    pub(super) fn empty(confirmed: Instant) -> Self {
-        let values = RedBlackTreeMapSync::new_sync();
-        Self { values, invalid: RedBlackTreeMapSync::new_sync(), revision: 0, confirmed }
+impl<T: 'static> CachedView<T> {
+    pub(super) fn new(content: Arc<MirrorContent>) -> Self {
+        Self { content, values: PhantomData }
     }
 
-    /// Returns a view with the same content, in constant time.
-    pub(super) fn copy(&self) -> Self {
-        Self { values: self.values.clone(), invalid: self.invalid.clone(), ..*self }
-    }
-
-    /// Stores the parsed value of a name; `None` if its key was deleted.
-    pub(super) fn set(&mut self, name: &[u8], parsed: Option<Result<T, String>>) {
-        if self.invalid.contains_key(name) {
-            self.invalid.remove_mut(name);
-        }
-        match parsed {
-            Some(Ok(value)) => self.values.insert_mut(name.to_vec().into(), Arc::new(value)),
-            Some(Err(reason)) => {
-                self.values.remove_mut(name);
-                self.invalid.insert_mut(name.to_vec().into(), reason);
-            }
-            None => _ = self.values.remove_mut(name),
-        }
-    }
-
-    /// Returns the value of a name, which is a key without the prefix.
-    pub fn get(&self, name: impl AsRef<[u8]>) -> Option<&T> {
-        self.values.get(name.as_ref()).map(|value| &**value)
+    /// Returns the last valid value of a name, which is a key without the prefix; `None` if there
+    /// is no such key.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::BadValue`] if the key exists, and no valid value of it is known.
+    pub fn get(&self, name: impl AsRef<[u8]>) -> Result<Option<&T>, Error> {
+        Ok(self.content.get(name.as_ref())?.map(borrowed))
     }
 
     /// Returns the names and values in the order of the names.
-    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &T)> {
-        self.values.iter().map(|(name, value)| (name, &**value))
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`], in place of such a key. The other keys follow.
+    pub fn iter(&self) -> impl Iterator<Item = Result<(&Bytes, &T), Error>> {
+        let keys = self.content.keys.iter();
+        keys.map(|(name, key)| Ok((name, borrowed(self.content.value_of(name, key)?))))
     }
 
-    /// Returns the number of values.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
-        self.values.size()
+        self.content.keys.size()
     }
 
-    /// Returns whether there are no values.
+    /// Returns whether there are no keys.
     pub fn is_empty(&self) -> bool {
-        self.values.is_empty()
+        self.content.keys.is_empty()
     }
 
-    /// Returns the names whose values could not be parsed, each with the reason.
+    /// Returns the names whose present values cannot be parsed, each with the reason.
     pub fn invalid(&self) -> impl Iterator<Item = (&Bytes, &str)> {
-        self.invalid.iter().map(|(name, reason)| (name, reason.as_str()))
+        self.content.invalid.iter().map(|(name, invalid)| (name, invalid.reason.as_str()))
     }
 
     /// Returns the revision of the store that the view is equal to.
     pub fn revision(&self) -> i64 {
-        self.revision
+        self.content.revision
+    }
+}
+
+impl<T> Clone for CachedView<T> {
+    fn clone(&self) -> Self {
+        Self { content: self.content.clone(), values: PhantomData }
     }
 }
 
 impl<T> std::fmt::Debug for CachedView<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let MirrorContent { revision, keys, .. } = &*self.content;
         let mut fields = f.debug_struct("CachedView");
-        fields.field("revision", &self.revision).field("len", &self.len()).finish_non_exhaustive()
+        fields.field("revision", revision).field("len", &keys.size()).finish_non_exhaustive()
     }
 }

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{KvError, LeaseGrantRequest};
+#[cfg(doc)]
+use quorate_kv_api::KvError;
+use quorate_kv_api::LeaseGrantRequest;
 use quorate_types::Instant;
 
 use super::{LeaseKeeper, whole_seconds};
 use crate::client::Client;
-use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 
 /// A handle to a lease that was granted. When the lease ends, all keys attached to it are deleted
@@ -60,7 +61,7 @@ impl Client {
     /// # Errors
     ///
     /// [`KvError::LeaseTtlTooLarge`], and the [errors of every request](crate::Client#errors).
-    /// After [`Error::OutcomeUnknown`], there may be a lease with an unknown id; it expires.
+    /// After an unknown outcome, there may be a lease with an unknown id; it expires.
     #[doc(alias = "lease_grant")]
     pub fn lease(&self, ttl: Duration) -> Pending<Lease> {
         let client = self.clone();
@@ -115,15 +116,11 @@ impl Lease {
     /// [`KvError::LeaseNotFound`] if the lease has ended, and the [errors of every
     /// request](crate::Client#errors).
     pub fn renew(&self) -> Pending<()> {
-        let lease = self.id;
         let since = self.since.clone();
         let sent = self.client.now().as_nanos();
-        self.client.lease_keep_alive(lease).then(move |renewed| match renewed.ttl {
-            ..=0 => Err(Error::Refused(KvError::LeaseNotFound { lease })),
-            _ => {
-                since.fetch_max(sent, Ordering::Relaxed);
-                Ok(())
-            }
+        self.client.lease_keep_alive(self.id).then(move |_| {
+            since.fetch_max(sent, Ordering::Relaxed);
+            Ok(())
         })
     }
 

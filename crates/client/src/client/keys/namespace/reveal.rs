@@ -31,6 +31,11 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
                 values(prefix, difference.before.iter_mut().chain(&mut difference.after));
             }
         }
+        Response::Delivery(Some(state)) => {
+            // A caller outside the namespace may have given it any prefix.
+            state.prefix.take_if(|it| !it.starts_with(prefix));
+            state.prefix.iter_mut().for_each(|it| key(prefix, it));
+        }
         Response::Usage(all) => all.iter_mut().for_each(|it| key(prefix, &mut it.prefix)),
         Response::Unconfirmed(response) => self::response(prefix, response),
         // These have no keys.
@@ -39,7 +44,7 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         | Response::V2Update(_)
         | Response::Auth(_)
         | Response::RevisionAt(_)
-        | Response::Delivery(_)
+        | Response::Delivery(None)
         | Response::Ttl(_)
         | Response::TimeOfDay(_)
         | Response::Gateway(_)

@@ -1,5 +1,8 @@
 //! Keys under which the results of writes are kept.
 
+#[cfg(feature = "axum")]
+mod header;
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -10,7 +10,8 @@ use super::instance::Instance;
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::streamed::Streamed;
-use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
+use crate::client::keys::watch::feed::KeyFeed;
+use crate::client::keys::watch::follower::KeyUpdate;
 
 /// A change among the instances of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,7 +21,8 @@ pub enum InstanceChange {
     Joined(Instance),
     /// Its address or metadata were replaced.
     Updated(Instance),
-    /// The instance was deregistered, or its session has ended. This is its last known state.
+    /// The instance was deregistered, or its session or its heartbeats have ended. This is its last
+    /// known state.
     Left(Instance),
 }
 
@@ -29,18 +31,17 @@ pub enum InstanceChange {
 ///
 /// It begins with one [`InstanceChange::Joined`] for each instance. No change is missed, except
 /// when a compaction overtakes a slow reader: then instances that joined and left in between are
-/// omitted. The iterator ends with its first error.
+/// omitted. It waits while the cluster cannot be reached, and ends with any other error.
 pub struct Instances {
     client: Client,
     prefix: String,
-    follower: KeyFollower,
+    keys: KeyFeed,
     /// The keys of a read that is not complete.
     loaded: Option<BTreeMap<Bytes, KeyValue>>,
     /// The instances that were returned as live, by key, with the revision of their last put.
     known: BTreeMap<Bytes, (i64, Instance)>,
     /// Changes that were not returned yet.
     undelivered: VecDeque<InstanceChange>,
-    is_ended: bool,
 }
 
 impl Instances {
@@ -66,12 +67,11 @@ impl Instances {
     pub(super) fn new(client: &Client, prefix: String) -> Self {
         Self {
             client: client.clone(),
-            follower: KeyFollower::of_prefix(client, prefix.clone().into()),
+            keys: KeyFeed::new(client, prefix.clone()),
             prefix,
             loaded: None,
             known: BTreeMap::new(),
             undelivered: VecDeque::new(),
-            is_ended: false,
         }
     }
 
@@ -80,16 +80,10 @@ impl Instances {
             if let Some(change) = self.undelivered.pop_front() {
                 return Poll::Ready(Some(Ok(change)));
             }
-            if self.is_ended {
+            let Some(update) = ready!(self.keys.poll_next(context)) else {
                 return Poll::Ready(None);
-            }
-            match ready!(self.follower.poll(context)) {
-                Ok(update) => self.take(update),
-                Err(error) => {
-                    self.is_ended = true;
-                    return Poll::Ready(Some(Err(error)));
-                }
-            }
+            };
+            self.take(update?);
         }
     }
 

@@ -12,17 +12,19 @@ use parking_lot::Mutex;
 use quorate_kv_api::{KvError, TxnResponse};
 use quorate_types::errors::StopCause;
 
+use super::health::ShardHealth;
 use super::layout::ShardLayout;
 use super::{Assignment, OWNERS, REPLICAS, Shard, ShardRoute};
 use crate::client::base::background::{RETRY_INTERVAL, before, in_background, unless};
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::wait_line::WaitLine;
-use crate::client::base::work_report::WorkEntry;
+use crate::client::base::work_report::WorkReporter;
 use crate::client::keys::request::{self, delete, put, version};
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
 use crate::client::locks::session::Session;
+use crate::client::work::runner::MONITOR_INTERVAL;
 use crate::client::work::stop::{WorkGuard, WorkStop};
 
 pub(super) struct Participant {
@@ -31,7 +33,8 @@ pub(super) struct Participant {
     state: Mutex<ParticipantState>,
     waiters: WaitLine,
     stop: WorkStop,
-    entry: Arc<WorkEntry>,
+    pub(super) entry: WorkReporter,
+    pub(super) health: Mutex<ShardHealth>,
 }
 
 #[derive(Default)]
@@ -50,24 +53,67 @@ struct ParticipantState {
 }
 
 impl Participant {
+    /// Tries once to enter, and then goes on in the background.
     pub(super) async fn join(assignment: Assignment, replica: String) -> Result<Arc<Self>, Error> {
+        let participant = Self::new(assignment, replica);
+        let session = match participant.enter().await {
+            Err(error) if error.is_retryable() => {
+                participant.state.lock().failure = Some(error);
+                None
+            }
+            entered => Some(entered?),
+        };
+        Ok(participant.run(session))
+    }
+
+    pub(super) fn start(assignment: Assignment, replica: String) -> Arc<Self> {
+        Self::new(assignment, replica).run(None)
+    }
+
+    fn new(assignment: Assignment, replica: String) -> Arc<Self> {
         let waiters = WaitLine::default();
         let stop = WorkStop::new(&assignment.client);
-        let entry = assignment.client.work_entry("shards", &assignment.name);
-        let participant =
-            Arc::new(Self { assignment, replica, state: Mutex::default(), waiters, stop, entry });
-        let session = participant.enter().await?;
-        let running = RunningParticipant(participant.clone());
+        let entry = WorkReporter::new(assignment.client.work_entry(KIND, &assignment.name));
+        let (state, health) = Default::default();
+        Arc::new(Self { assignment, replica, state, waiters, stop, entry, health })
+    }
 
-        in_background(&participant.assignment.client, async move {
-            let left = running.0.take_part(session).await;
-            running.0.state.lock().left = Some(left);
+    fn run(self: Arc<Self>, session: Option<Session>) -> Arc<Self> {
+        let running = RunningParticipant(self.clone());
+        in_background(&self.assignment.client, async move {
+            let left = unless(running.0.monitor(), running.0.take_part(session)).await;
+            running.0.state.lock().left = left;
             running.0.state.lock().guard = None;
             // After a shutdown, `next` waits for the end of the member, as a runner does.
             running.0.asked_to_leave().await;
             drop(running);
         });
-        Ok(participant)
+        self
+    }
+
+    /// Returns whether another replica has joined, as far as this one knows.
+    pub(super) fn has_others(&self) -> bool {
+        self.state.lock().guard.is_some()
+    }
+
+    /// Reports what has become of the work on the shards.
+    pub(super) fn report(&self) {
+        let state = self.state.lock();
+        let is_dropped = |shard: &&Shard| {
+            shard.is_unused() && !shard.is_revoked() && !state.unreported.contains(&shard.number())
+        };
+        let dropped = state.owned.values().filter(is_dropped).map(Shard::number).collect();
+        drop(state);
+        let faults = self.health.lock().faults(dropped, self.assignment.client.now());
+        self.entry.report(faults);
+    }
+
+    async fn monitor(&self) {
+        while self.assignment.client.after(MONITOR_INTERVAL).await.is_ok() {
+            self.report();
+        }
+        // The member has stopped, and drops this work.
+        pending().await
     }
 
     pub(super) fn owner(&self, number: u32) -> Option<Arc<str>> {
@@ -156,23 +202,28 @@ impl Participant {
         Ok(session)
     }
 
-    async fn take_part(&self, mut session: Session) -> Result<(), Error> {
+    async fn take_part(&self, mut entered: Option<Session>) -> Result<(), Error> {
+        let mut closed = Ok(());
         loop {
+            let session = match entered.take() {
+                Some(session) => session,
+                None => match unless(self.leaving(), self.enter()).await {
+                    Some(Ok(session)) => session,
+                    Some(Err(error)) => {
+                        unless(self.leaving(), self.pause_after(error)).await;
+                        continue;
+                    }
+                    None => return closed,
+                },
+            };
             let share = unless(session.lost(), self.keep_share(&session));
             unless(self.leaving(), share).await;
             self.revoke_all();
             unless(self.stop.overdue(Duration::ZERO), self.handover(|| self.may_all_move())).await;
             self.forget_all();
-            let closed = match session.close().await {
+            closed = match session.close().await {
                 Err(Error::Refused(KvError::LeaseNotFound { .. })) => Ok(()),
                 other => other,
-            };
-            session = loop {
-                match unless(self.leaving(), self.enter()).await {
-                    Some(Ok(session)) => break session,
-                    Some(Err(error)) => self.pause_after(error).await,
-                    None => return closed,
-                }
             };
         }
     }
@@ -322,6 +373,8 @@ impl Drop for RunningParticipant {
         self.0.forget_all();
     }
 }
+
+pub(super) const KIND: &str = "shards";
 
 /// How often a handover looks whether the clones of its shard are gone.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(20);

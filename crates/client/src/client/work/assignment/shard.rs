@@ -9,12 +9,12 @@ use quorate_types::Instant;
 use crate::client::base::pending::Pending;
 use crate::client::base::wait_line::WaitLine;
 use crate::client::keys::request::create_revision;
-use crate::client::keys::txn::Fence;
+use crate::client::keys::txn::{Fence, Txn};
 use crate::client::locks::session::Session;
 
-/// A shard that this replica owns. Keep it while working on the shard: a
-/// [revoked](Self::revoked) one moves when all its clones are dropped, or after the
-/// [handover timeout](super::Assignment::handover_timeout). Dropping it earlier has no effect.
+/// A shard that this replica owns, or the lead of a singleton. A [revoked](Self::revoked) one moves
+/// when all its clones are dropped, or after the
+/// [handover timeout](super::Assignment::handover_timeout). Dropping it earlier does not move it.
 #[derive(Clone)]
 pub struct Shard(Arc<ShardState>);
 
@@ -56,6 +56,13 @@ impl Shard {
         Fence::of(self.0.session.client(), self.0.held.clone())
     }
 
+    /// Starts a transaction that is [fenced](crate::Txn::fenced) by this shard. It takes effect
+    /// only while no other process has become the owner.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M533))]
+    pub fn txn(&self) -> Txn {
+        self.0.session.client().txn().fenced(self)
+    }
+
     /// Returns whether the work on the shard must end, because it is to move or may be lost.
     pub fn is_revoked(&self) -> bool {
         self.0.revocation.at.get().is_some() || self.0.session.is_lost()
@@ -73,6 +80,15 @@ impl Shard {
         })
     }
 
+    pub(super) fn session(&self) -> &Session {
+        &self.0.session
+    }
+
+    /// Returns whether there is no other handle.
+    pub(super) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
     pub(super) fn revoke(&self) {
         let client = self.0.session.client();
         if self.0.revocation.at.set(client.now()).is_ok() {
@@ -82,9 +98,11 @@ impl Shard {
 
     /// Returns whether the shard is revoked, and this is its only handle or the time is over.
     pub(super) fn may_move(&self, timeout: Duration) -> bool {
-        self.0.revocation.at.get().is_some_and(|at| {
-            Arc::strong_count(&self.0) == 1 || self.0.session.client().now() >= *at + timeout
-        })
+        self.0
+            .revocation
+            .at
+            .get()
+            .is_some_and(|at| self.is_unused() || self.0.session.client().now() >= *at + timeout)
     }
 }
 

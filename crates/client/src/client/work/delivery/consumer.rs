@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate_kv_api::delivery::Position;
-use quorate_kv_api::{Event, KvError};
+use quorate_kv_api::{Change, Event, KvError};
 use quorate_types::ByteSize;
 use tracing::{Instrument as _, info_span, warn};
 
+use super::authors::ChangeAuthors;
 use super::keeper::STORE_INTERVAL;
 use super::monitor::monitor;
-use super::records::FailedChange;
+use super::skipping::lacks_room;
 use super::turn::{ConsumerTurn, End};
 use super::{Delivery, is_temporary};
 use crate::client::base::backend::TaskKind;
@@ -26,22 +27,49 @@ use crate::client::work::stop::RETURN_TIME;
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
 pub(super) type EventHandler =
-    Box<dyn FnMut(Event) -> BoxFuture<'static, Result<(), String>> + Send>;
+    Box<dyn FnMut(HandlerInput) -> BoxFuture<'static, Result<(), String>> + Send>;
+
+/// What one call of a handler gets.
+pub(super) enum HandlerInput {
+    Event(Box<Event>),
+    Batch(Vec<Change>),
+}
 
 pub(super) struct Consumer {
     handler: EventHandler,
     entry: Arc<WorkEntry>,
+    /// `None` for a handler of single events.
+    batching: Option<Batching>,
 }
 
+struct Batching {
+    size_max: usize,
+    /// It halves after a failure, until the change that causes that is alone.
+    size: usize,
+    authors: ChangeAuthors,
+}
+
+/// An event, and the position after it.
+type WaitingEvent = (Event, Position);
+
 impl Consumer {
-    pub(super) async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
+    pub(super) async fn run(
+        delivery: Delivery,
+        handler: EventHandler,
+        batch_size: Option<usize>,
+        invalid: Option<Error>,
+    ) -> Result<(), Error> {
         let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
         let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
         let _monitor = delivery.client.runtime.spawn(TaskKind::Foreign, monitor);
-        let mut consumer = Self { handler, entry };
+        let batching = batch_size.map(|size| Batching {
+            size_max: size,
+            size,
+            authors: ChangeAuthors::default(),
+        });
+        let mut consumer = Self { handler, entry, batching };
         let mut is_created = false;
-        if delivery.timeout == Some(Duration::ZERO) {
-            let error = super::RecipeError::invalid("timeout", "it is zero");
+        if let Some(error) = invalid {
             consumer.entry.set_ended(&error);
             return Err(error);
         }
@@ -108,12 +136,13 @@ impl Consumer {
             let response = turn.wait(next).await?;
             turn.check_cluster().await?;
             let before = turn.position;
-            for event in response.events.iter().filter(|event| delivery.receives(&event.kv.key)) {
+            let mut waiting = Vec::new();
+            for event in response.events.into_iter().filter(|it| delivery.receives(&it.kv.key)) {
                 if seen.pass(event.revision()) > turn.position {
-                    self.handle(turn, event, seen).await?;
-                    quorate_runtime::time_slice::step().await;
+                    waiting.push((event, seen));
                 }
             }
+            self.handle_all(turn, &waiting).await?;
             let has_delivered = turn.position > before;
             if !response.fragment {
                 turn.position = turn.position.max(Position::at(watcher.next_revision()));
@@ -124,31 +153,60 @@ impl Consumer {
         }
     }
 
-    /// Calls the handler until it succeeds, or moves the change aside. `after` is the position
-    /// after the change.
-    async fn handle(
+    async fn handle_all(
         &mut self,
         turn: &mut ConsumerTurn<'_>,
-        event: &Event,
-        after: Position,
+        mut waiting: &[WaitingEvent],
     ) -> Result<(), End> {
+        if let Some(batching) = &mut self.batching
+            && let Some(((_, first), (_, last))) = waiting.first().zip(waiting.last())
+        {
+            let read = batching.authors.read(turn.delivery, first.revision, last.revision);
+            turn.wait(read).await?;
+        }
+        while !waiting.is_empty() {
+            waiting = &waiting[self.handle_first(turn, waiting).await?..];
+            quorate_runtime::time_slice::step().await;
+        }
+        Ok(())
+    }
+
+    /// Calls the handler until it succeeds, or moves the first change aside. Returns the number of
+    /// changes that it has got past.
+    async fn handle_first(
+        &mut self,
+        turn: &mut ConsumerTurn<'_>,
+        waiting: &[WaitingEvent],
+    ) -> Result<usize, End> {
         let delivery = turn.delivery;
         if turn.stored_since() >= STORE_INTERVAL {
             turn.store_progress().await?;
         }
+        let (first, after_first) = &waiting[0];
         let mut backoff = delivery.backoff;
         let mut attempts = 0_u32;
         loop {
             turn.check()?;
-            attempts = attempts.saturating_add(1);
-            let name = &self.entry.name;
-            let span =
-                info_span!("delivery", name, revision = event.revision(), attempt = attempts);
-            let Some(error) = self.call(turn, event).instrument(span).await? else { break };
-            let is_last = attempts >= delivery.attempts_max;
-            if is_last && move_aside(turn, event, &error, after).await? {
+            let (input, count) = self.input_of(waiting);
+            // The failure of a batch says nothing about its first change.
+            attempts = attempts.saturating_add((count == 1).into());
+            backoff = if count == 1 { backoff } else { delivery.backoff };
+            let (name, revision) = (&self.entry.name, first.revision());
+            let span = info_span!("delivery", name, revision, attempt = attempts.max(1));
+            let failure = self.call(turn, input).instrument(span).await?;
+            if let Some(Batching { size, size_max, .. }) = &mut self.batching {
+                *size = if failure.is_some() { count / 2 } else { size.saturating_mul(2) };
+                *size = (*size).clamp(1, *size_max);
+            }
+            let Some(error) = failure else {
+                self.entry.count(AttemptOutcome::Done);
+                turn.note_handled(waiting[count - 1].1);
+                return Ok(count);
+            };
+            let is_last = count == 1 && delivery.attempts_max.is_some_and(|max| attempts >= max);
+            if is_last && move_aside(turn, first, &error, *after_first).await? {
                 self.entry.count(AttemptOutcome::Dead);
-                return Ok(());
+                return Ok(1);
             }
             self.entry.count(AttemptOutcome::Failed);
             turn.store_progress().await?;
@@ -156,9 +214,15 @@ impl Consumer {
             turn.wait(delivery.client.after(backoff.next_pause().max(pause_min))).await?;
             turn.check_cluster().await?;
         }
-        self.entry.count(AttemptOutcome::Done);
-        turn.note_handled(after);
-        Ok(())
+    }
+
+    /// Returns what the next call gets, and the number of its changes.
+    fn input_of(&self, waiting: &[WaitingEvent]) -> (HandlerInput, usize) {
+        let Some(Batching { size, authors, .. }) = &self.batching else {
+            return (HandlerInput::Event(Box::new(waiting[0].0.clone())), 1);
+        };
+        let changes = waiting.iter().take(*size).map(|(event, _)| authors.change_of(event.clone()));
+        (HandlerInput::Batch(changes.collect()), waiting.len().min(*size))
     }
 
     /// Calls the handler once, and returns why it has failed. A call that is dropped for the end of
@@ -166,12 +230,12 @@ impl Consumer {
     async fn call(
         &mut self,
         turn: &ConsumerTurn<'_>,
-        event: &Event,
+        input: HandlerInput,
     ) -> Result<Option<String>, End> {
-        let Self { handler, entry } = self;
+        let Self { handler, entry, .. } = self;
         let Delivery { client, timeout, stop, .. } = turn.delivery;
         let _running = entry.begin_attempt(client);
-        let call = async move { handler(event.clone()).await };
+        let call = async move { handler(input).await };
         let end = call_handler(call, *timeout, turn.lost(), stop).await;
         end.log(entry);
         match end {
@@ -198,25 +262,19 @@ async fn move_aside(
     after: Position,
 ) -> Result<bool, End> {
     let delivery = &turn.delivery.folder;
-    for is_truncated in [false, true] {
-        let record = FailedChange::encode(event, error, is_truncated);
-        match turn.store(after, Some(record.into())).await {
-            Ok(()) => {
-                warn!(%delivery, revision = after.revision, "moved a failing change aside");
-                return Ok(true);
-            }
-            Err(End::Failed(Error::Refused(cause))) if cause.is_retryable() => break,
-            Err(End::Failed(Error::Refused(
-                KvError::RequestTooLarge { .. }
-                | KvError::ValueTooLarge { .. }
-                | KvError::LimitExceeded { .. }
-                | KvError::NoSpace,
-            ))) => {}
-            Err(end) => return Err(end),
+    match turn.move_aside(event, error, after).await {
+        Ok(()) => {
+            warn!(%delivery, revision = after.revision, "moved a failing change aside");
+            Ok(true)
         }
+        Err(End::Failed(error @ Error::Refused(_)))
+            if lacks_room(&error) || error.is_retryable() =>
+        {
+            warn!(%delivery, revision = after.revision, "no room to move a failing change aside");
+            Ok(false)
+        }
+        Err(end) => Err(end),
     }
-    warn!(%delivery, revision = after.revision, "no room to move a failing change aside");
-    Ok(false)
 }
 
 /// The size of the events between two stored positions.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::delivery::{Advance, DeliveryStep, Position};
+use quorate_kv_api::delivery::Position;
 
 use super::Delivery;
 use crate::client::base::backend::{TaskHandle, TaskKind};
@@ -57,8 +57,7 @@ async fn keep(
 /// Tries once to store the position. If the turn is lost, the cluster ignores it.
 async fn store(delivery: &Delivery, lease: i64, unstored: &Mutex<Option<Position>>) {
     let Some(position) = *unstored.lock() else { return };
-    let advance = Advance { lease, position, failed: None };
-    if delivery.send(Some(DeliveryStep::Advance(advance))).await.is_ok() {
+    if delivery.advance(lease, position, None).await.is_ok() {
         // The consumer may have handled further changes meanwhile.
         unstored.lock().take_if(|latest| *latest == position);
     }

@@ -49,11 +49,14 @@ struct FailedRecord {
     error: String,
     #[prost(bool, tag = "3")]
     is_truncated: bool,
+    /// The length of the delivery's prefix in the key. The writer may be in another namespace.
+    #[prost(uint64, optional, tag = "4")]
+    prefix_size: Option<u64>,
 }
 
 impl FailedChange {
     /// Returns the value that stores a failed change, completely or in a few hundred bytes.
-    pub(super) fn encode(event: &Event, error: &str, is_truncated: bool) -> Vec<u8> {
+    pub(super) fn encode(prefix: &[u8], event: &Event, error: &str, is_truncated: bool) -> Vec<u8> {
         let mut event = event.clone();
         if is_truncated {
             event.kv.key.truncate(TEXT_SIZE_MAX);
@@ -61,13 +64,19 @@ impl FailedChange {
             event.prev_kv = None;
         }
         let error = error[..error.floor_char_boundary(TEXT_SIZE_MAX)].to_owned();
-        FailedRecord { event, error, is_truncated }.encode_to_vec()
+        let prefix_size = Some(prefix.len() as u64);
+        FailedRecord { event, error, is_truncated, prefix_size }.encode_to_vec()
     }
 
-    pub(super) fn decode(stored: KeyValue) -> Result<Self, Error> {
-        let FailedRecord { event, error, is_truncated } =
+    pub(super) fn decode(prefix: &[u8], stored: KeyValue) -> Result<Self, Error> {
+        let FailedRecord { mut event, error, is_truncated, prefix_size } =
             FailedRecord::decode(&stored.value[..])
                 .map_err(|error| bad_value(&stored, error.to_string()))?;
+        for kv in event.prev_kv.iter_mut().chain([&mut event.kv]) {
+            if let Some(rest) = prefix_size.and_then(|size| kv.key.get(size as usize..)) {
+                kv.key = [prefix, rest].concat().into();
+            }
+        }
         Ok(Self { event, error, is_truncated, record_key: stored.key })
     }
 }

@@ -4,6 +4,7 @@
 //! It puts each call into a slot instead. The task that polls the consumer takes the call from
 //! there, runs the handler, and puts the result back.
 
+use std::borrow::Borrow;
 use std::future::poll_fn;
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -13,19 +14,23 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 use parking_lot::Mutex;
-use quorate_kv_api::Event;
+use quorate_kv_api::{Change, Event};
+use quorate_runtime::wakers::contain;
 use tracing::{Instrument as _, Span};
 
 use super::Delivery;
-use super::consumer::{Consumer, EventHandler};
+use super::consumer::{Consumer, EventHandler, HandlerInput};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_call::LazyCall;
+use crate::client::base::recipe_error::RecipeError;
+#[cfg(feature = "serde")]
+use crate::client::typed::{Collection, DeliveredChange};
 use crate::client::work::runner::failure::{WorkFailure, failure_of};
 use crate::client::work::stop::{GRACE_PERIOD, WorkStop};
 #[cfg(doc)]
-use {crate::client::base::recipe_error::RecipeError, quorate_kv_api::KvError};
+use quorate_kv_api::KvError;
 
-/// Runs a handler for each change of a [`Delivery`], one at a time, and stops in order.
+/// Runs a handler for the changes of a [`Delivery`], one call at a time, and stops in order.
 ///
 /// It stops with the shutdown of its replica or member, or with the future of [`Self::until`]. Its
 /// handler then has the grace period to finish. It stores the position, and another runner takes
@@ -35,11 +40,17 @@ pub struct DeliveryRunner {
     delivery: Delivery,
     signal: Option<BoxFuture<'static, ()>>,
     grace_period: Duration,
+    batch_size: usize,
+    /// Why it cannot run.
+    invalid: Option<Error>,
 }
+
+/// Turns the input of a call into what the application's handler takes.
+type InputReader<O> = Box<dyn Fn(HandlerInput) -> Result<O, Error> + Send + Sync>;
 
 impl DeliveryRunner {
     pub(super) fn new(delivery: Delivery) -> Self {
-        Self { delivery, signal: None, grace_period: GRACE_PERIOD }
+        Self { delivery, signal: None, grace_period: GRACE_PERIOD, batch_size: 100, invalid: None }
     }
 
     /// Sets the time after which a handler is dropped, and its call has failed. Default: none. It
@@ -63,10 +74,17 @@ impl DeliveryRunner {
         self
     }
 
+    /// Sets how many changes a batch has at most. Default 100; it must not be zero. A batch also
+    /// ends after about 256 KiB, and never waits for further changes.
+    pub fn batch_size(mut self, batch_size: usize) -> Self {
+        self.batch_size = batch_size;
+        self
+    }
+
     /// Waits to become the consumer, and then passes each change to a clone of `handler`. Events
     /// have the previous value of their key.
     ///
-    /// After an error or a panic, the change is [tried again](Delivery::attempts_max). A handler is
+    /// After an error or a panic, the change is [tried again](Delivery::backoff). A handler is
     /// dropped at the timeout, which counts as a failure. It is also dropped when the session is
     /// lost and at the end of the grace period; the next consumer then gets the same change.
     ///
@@ -101,17 +119,115 @@ impl DeliveryRunner {
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
         F: AsyncFnOnce(&Event) -> Result<(), E> + Clone,
     {
+        let read = |input| match input {
+            HandlerInput::Event(event) => Ok(event),
+            HandlerInput::Batch(_) => unreachable!("the consumer has no batch size"),
+        };
+        self.run_calls::<Box<Event>, Event, E, F>(None, Box::new(read), handler)
+    }
+
+    /// Does the same as [`Self::run`] with [batches](Self::batch_size) of changes, which have their
+    /// time and user. Use it if a call of the receiver takes long.
+    ///
+    /// A batch that fails is tried again with its first half, and so on. So the changes before a
+    /// bad one are delivered, and the receiver may see a change again.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(delivery: &Delivery) -> Result<(), Error> {
+    /// # async fn insert_rows(_: &[quorate::history::Change]) -> std::io::Result<()> { Ok(()) }
+    /// delivery.runner().run_batches(async |changes| insert_rows(changes).await).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::run`].
+    pub fn run_batches<E, F>(
+        self,
+        handler: F,
+    ) -> LazyCall<impl Future<Output = Result<(), Error>> + use<E, F>>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+        F: AsyncFnOnce(&[Change]) -> Result<(), E> + Clone,
+    {
+        let size = Some(self.batch_size);
+        self.run_calls::<_, [Change], E, F>(size, Box::new(|input| Ok(batch_of(input))), handler)
+    }
+
+    /// Does the same as [`Self::run_batches`] with the decoded values of a collection, whose prefix
+    /// the delivery has. A new value that cannot be decoded blocks it like a failing handler.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// let prices = db.typed::<u32>("prices/");
+    /// let runner = Delivery::new(db, "deliveries/audit", "prices/").runner();
+    /// let audit = runner.run_typed(&prices, async |changes| {
+    ///     for change in changes {
+    ///         println!("{:?} has set {} to {:?}", change.user, change.name, change.value);
+    ///     }
+    ///     Ok::<(), Error>(())
+    /// });
+    /// audit.await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::run`]. The setting is invalid if the delivery has keys outside the collection.
+    #[cfg(feature = "serde")]
+    pub fn run_typed<T, C, E, F>(
+        mut self,
+        collection: &C,
+        handler: F,
+    ) -> LazyCall<impl Future<Output = Result<(), Error>> + use<T, C, E, F>>
+    where
+        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
+        C: Collection<Value = T>,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+        F: AsyncFnOnce(&[DeliveredChange<T>]) -> Result<(), E> + Clone,
+    {
+        let values = collection.values();
+        self.invalid = values.check_covers(&self.delivery.client, &self.delivery.prefix).err();
+        let decode = values.change_decoder();
+        let read = move |input| batch_of(input).into_iter().map(&decode).collect();
+        let size = Some(self.batch_size);
+        self.run_calls::<Vec<_>, [DeliveredChange<T>], E, F>(size, Box::new(read), handler)
+    }
+
+    fn run_calls<O, I, E, F>(
+        self,
+        batch_size: Option<usize>,
+        read: InputReader<O>,
+        handler: F,
+    ) -> LazyCall<impl Future<Output = Result<(), Error>> + use<O, I, E, F>>
+    where
+        O: Borrow<I>,
+        I: ?Sized,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+        F: AsyncFnOnce(&I) -> Result<(), E> + Clone,
+    {
         let client = self.delivery.client.clone();
-        let mut consumer = PolledConsumer::new(self);
+        let mut consumer = PolledConsumer::new(self, batch_size);
         LazyCall::new(&client, async move {
             loop {
-                let (event, span) = match poll_fn(|context| consumer.poll_call(context)).await {
+                let (input, span) = match poll_fn(|context| consumer.poll_call(context)).await {
                     ControlFlow::Continue(call) => call,
                     ControlFlow::Break(result) => return result,
                 };
+                let item = match read_contained(&read, input) {
+                    Ok(item) => item,
+                    Err(failure) => {
+                        consumer.respond(Some(failure));
+                        continue;
+                    }
+                };
                 // A handler may panic before it has returned its future.
                 let own = handler.clone();
-                let call = pin!(async { own(&event).await });
+                let call = pin!(async { own(item.borrow()).await });
                 let handled = pin!(failure_of(call).instrument(span));
                 let given_up = poll_fn(|context| consumer.poll_given_up(context));
                 // The handler is polled first, so its result counts if this task was held up.
@@ -121,6 +237,28 @@ impl DeliveryRunner {
             }
         })
     }
+
+    fn invalid_setting(&self) -> Option<Error> {
+        let zero = [
+            ("timeout", self.delivery.timeout == Some(Duration::ZERO)),
+            ("batch size", self.batch_size == 0),
+        ];
+        let zero = zero.into_iter().find(|it| it.1);
+        zero.map(|it| RecipeError::invalid(it.0, "it is zero")).or(self.invalid.clone())
+    }
+}
+
+fn batch_of(input: HandlerInput) -> Vec<Change> {
+    match input {
+        HandlerInput::Batch(changes) => changes,
+        HandlerInput::Event(_) => unreachable!("the consumer has a batch size"),
+    }
+}
+
+/// Reads the input of a call. That runs the application's decoders, which may panic.
+fn read_contained<O>(read: &InputReader<O>, input: HandlerInput) -> Result<O, WorkFailure> {
+    let read = contain(|| read(input)).ok_or_else(|| WorkFailure::new("a decoder panicked"))?;
+    read.map_err(|error| WorkFailure::new(error.to_string()))
 }
 
 impl std::fmt::Debug for DeliveryRunner {
@@ -135,7 +273,7 @@ enum CallSlot {
     /// The consumer has no call, or has given it up.
     #[default]
     Empty,
-    Requested(Event, Span),
+    Requested(HandlerInput, Span),
     Running,
     Returned(Result<(), String>),
 }
@@ -170,16 +308,18 @@ struct PolledConsumer {
 }
 
 impl PolledConsumer {
-    fn new(DeliveryRunner { delivery, signal, grace_period }: DeliveryRunner) -> Self {
+    fn new(runner: DeliveryRunner, batch_size: Option<usize>) -> Self {
+        let invalid = runner.invalid_setting();
+        let DeliveryRunner { delivery, signal, grace_period, .. } = runner;
         let slot = Arc::<Mutex<CallSlot>>::default();
         let shared = slot.clone();
-        let handler: EventHandler = Box::new(move |event| {
-            *shared.lock() = CallSlot::Requested(event, Span::current());
+        let handler: EventHandler = Box::new(move |input| {
+            *shared.lock() = CallSlot::Requested(input, Span::current());
             let call = AwaitedCall(shared.clone());
             Box::pin(poll_fn(move |_| call.poll()))
         });
         let stop = delivery.stop.clone();
-        let running = Box::pin(Consumer::run(delivery, handler));
+        let running = Box::pin(Consumer::run(delivery, handler, batch_size, invalid));
         Self { running, result: None, slot, signal, stop, grace_period }
     }
 
@@ -187,7 +327,7 @@ impl PolledConsumer {
     fn poll_call(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<ControlFlow<Result<(), Error>, (Event, Span)>> {
+    ) -> Poll<ControlFlow<Result<(), Error>, (HandlerInput, Span)>> {
         self.advance(context);
         match self.result.take() {
             Some(Err(Error::Stopped(_))) if self.stop.has_begun() => {
@@ -198,9 +338,9 @@ impl PolledConsumer {
         }
         let mut slot = self.slot.lock();
         match std::mem::take(&mut *slot) {
-            CallSlot::Requested(event, span) => {
+            CallSlot::Requested(input, span) => {
                 *slot = CallSlot::Running;
-                Poll::Ready(ControlFlow::Continue((event, span)))
+                Poll::Ready(ControlFlow::Continue((input, span)))
             }
             other => {
                 *slot = other;

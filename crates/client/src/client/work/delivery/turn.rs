@@ -4,9 +4,8 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_kv_api::delivery::{Advance, DeliveryStep, Position};
-use quorate_kv_api::{LeaseGrantResponse, TxnResponse};
+use quorate_kv_api::delivery::{DeliveryStep, Position};
+use quorate_kv_api::{Event, LeaseGrantResponse};
 use quorate_types::Instant;
 
 use super::Delivery;
@@ -107,18 +106,27 @@ impl<'a> ConsumerTurn<'a> {
     }
 
     pub(super) async fn store_progress(&mut self) -> Result<(), End> {
-        if self.position == self.stored { Ok(()) } else { self.store(self.position, None).await }
+        if self.position == self.stored {
+            return Ok(());
+        }
+        let is_consumer = self.delivery.advance(self.session.lease(), self.position, None).await?;
+        self.note_stored(is_consumer, self.position)
     }
 
-    /// Stores a position, and with it the record of the change before it if that has failed.
-    pub(super) async fn store(
+    /// Stores the record of a change that has failed, together with the position after it.
+    pub(super) async fn move_aside(
         &mut self,
-        position: Position,
-        failed: Option<Bytes>,
+        event: &Event,
+        error: &str,
+        after: Position,
     ) -> Result<(), End> {
-        let advance = Advance { lease: self.session.lease(), position, failed };
-        let response = self.delivery.send(Some(DeliveryStep::Advance(advance))).await?;
-        if !TxnResponse::try_from(response).expect(IN_KIND).succeeded {
+        let is_consumer =
+            self.delivery.move_aside(self.session.lease(), event, error, after).await?;
+        self.note_stored(is_consumer, after)
+    }
+
+    fn note_stored(&mut self, is_consumer: bool, position: Position) -> Result<(), End> {
+        if !is_consumer {
             return Err(End::Displaced);
         }
         self.position = position;
