@@ -15,6 +15,8 @@ pub struct Listing {
     pub(crate) wanted: Option<usize>,
     /// Whether the platform removes the replicas with the last names first.
     pub(crate) has_ordinals: bool,
+    /// Whether further replicas may exist.
+    pub(crate) is_sample: bool,
 }
 
 impl Listing {
@@ -43,6 +45,12 @@ impl Listing {
     #[doc(hidden)]
     pub fn with_ordinals(self) -> Self {
         Self { has_ordinals: true, ..self }
+    }
+
+    /// States that the source may have left replicas out, for example at the limit of a page. Such
+    /// a listing proves no voter gone, so the replicas do not go on without one by themselves.
+    pub fn sample(self) -> Self {
+        Self { is_sample: true, ..self }
     }
 
     /// States how many replicas the platform wants. If those are fewer than the voters, the largest

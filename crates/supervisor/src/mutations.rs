@@ -92,3 +92,6 @@ seed! { in objection_to_seal: mutant!(M503, !has_responded(address), address.is_
 // supervisor/seats.rs
 seed! { in mark_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }
 seed! { in is_heard_by_others: mutant!(M413, other.heard.contains(&id), false) }
+
+// supervisor/own_order.rs
+seed! { in wait_before_order: if mutant!(M531, now < since + time, true) }

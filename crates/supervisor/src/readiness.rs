@@ -118,6 +118,18 @@ pub enum WaitCause {
         /// The file whose creation accepts that; `None` in memory.
         order: Option<PathBuf>,
     },
+    /// The cluster has no leader. If its voters are gone, the replicas go on by themselves.
+    #[non_exhaustive]
+    Recovering {
+        /// What they wait for, for people.
+        cause: String,
+    },
+    /// A cache of the application is not loaded yet.
+    #[non_exhaustive]
+    Cache {
+        /// The prefix of its keys.
+        prefix: String,
+    },
 }
 
 impl Readiness {
@@ -132,6 +144,10 @@ impl Readiness {
 impl WaitCause {
     pub fn of_backups(found: String, order: Option<PathBuf>) -> Self {
         Self::Backups { found, order }
+    }
+
+    pub fn of_cache(prefix: String) -> Self {
+        Self::Cache { prefix }
     }
 
     pub fn of_settings(cause: String) -> Self {
@@ -168,6 +184,10 @@ impl fmt::Display for WaitCause {
             | Self::Archive { cause }
             | Self::Settings { cause }
             | Self::OldVersion { cause } => f.write_str(cause),
+            Self::Recovering { cause } => {
+                write!(f, "no leader; the replicas go on by themselves once {cause}")
+            }
+            Self::Cache { prefix } => write!(f, "loading the cache of {prefix:?}"),
             Self::Backups { found, order } => {
                 write!(f, "no replica has data, but {found}; mount their volumes, or ")?;
                 write_new_start(f, order)
@@ -219,16 +239,22 @@ impl fmt::Display for WaitCause {
                 "{rival} belongs to a second cluster: stop the replicas of one of the two, and \
                  start them with empty folders"
             ),
-            Self::Diverged { survivor, order } => {
-                // The named replica may be the old copy, if that has led for a moment.
-                write!(f, "a quorum was set back to older data, and {survivor} has writes that ")?;
-                f.write_str("the others lack; keep the side whose volumes were not set back. To ")?;
-                write!(f, "keep theirs, wipe {survivor} and each replica that is named next; or ")?;
-                write!(f, "lose what only they have, and continue from the data of {survivor}")?;
-                write_order(f, order)
-            }
+            Self::Diverged { survivor, order } => write_divergence(f, survivor, order),
         }
     }
+}
+
+fn write_divergence(
+    f: &mut fmt::Formatter<'_>,
+    survivor: &str,
+    order: &Option<PathBuf>,
+) -> fmt::Result {
+    // The named replica may be the old copy, if that has led for a moment.
+    write!(f, "a quorum was set back to older data, and {survivor} has writes that ")?;
+    f.write_str("the others lack; keep the side whose volumes were not set back. To ")?;
+    write!(f, "keep theirs, wipe {survivor} and each replica that is named next; or ")?;
+    write!(f, "lose what only they have, and continue from the data of {survivor}")?;
+    write_order(f, order)
 }
 
 fn write_advice(f: &mut fmt::Formatter<'_>, name: &str, order: &Option<PathBuf>) -> fmt::Result {

@@ -34,6 +34,8 @@ pub(crate) struct Report {
     pub(crate) voters: u32,
     /// Whether its folder ends with it.
     pub(crate) is_without_volume: bool,
+    /// Whether its settings let the replicas give up data without an order.
+    pub(crate) may_lose_data: bool,
     /// The id of its archive; 0 for none.
     pub(crate) archive_id: u32,
     /// The lease that it asks for; 0 for none.
@@ -63,6 +65,8 @@ pub(crate) struct Report {
     pub(crate) continued_index: u64,
     /// The latest generation of the archive that it knows its cluster to be in.
     pub(crate) generation: Generation,
+    /// The highest revision that it knows its cluster to have; 0 unless it may lose data.
+    pub(crate) revision: i64,
     pub(crate) members: Vec<KnownMember>,
     /// The index of the last membership change that it knows; 0 unless it is among those members.
     pub(crate) changed: u64,
@@ -396,6 +400,7 @@ impl Report {
             services: self.services,
             order: self.order,
             is_without_volume: self.is_without_volume,
+            may_lose_data: self.may_lose_data,
             archive_id: self.archive_id,
             lease_seconds: self.lease_seconds,
             ability: self.ability,

@@ -9,6 +9,7 @@
 //! | `joining.rs`, `bootstrap.rs` | how an empty replica finds its cluster, or creates one |
 //! | `restoring.rs` | how it starts from the archive, and leaves a cluster that has ended |
 //! | `continuing.rs` | the operator's order to continue after a loss |
+//! | `own_order.rs` | when replicas without volumes give that order themselves |
 //! | `forks.rs` | data with committed entries that the leader lacks |
 //! | `own_report.rs`, `asking.rs`, `hearing.rs` | its report, its requests, its conclusions |
 //! | `leading.rs`, `seats.rs`, `verdicts.rs` | the leader's work, with the rules of `roles` |
@@ -34,6 +35,7 @@ mod hearing;
 mod joining;
 mod leading;
 mod leasing;
+mod own_order;
 mod own_report;
 mod restoring;
 mod seats;
@@ -85,6 +87,8 @@ pub struct SupervisorSettings {
     pub may_create: bool,
     /// Whether its folder ends with it.
     pub is_without_volume: bool,
+    /// After voters have been gone for so long, it goes on without them; `None` for never.
+    pub may_lose_data_after: Option<Duration>,
     /// The deadlines that follow from its grace period.
     pub deadlines: StopDeadlines,
     /// `None` without an archive.
@@ -141,6 +145,8 @@ pub struct StepOutput {
 pub struct Supervisor {
     settings: SupervisorSettings,
     listing: Listing,
+    /// When the source last listed them.
+    listed: Instant,
     /// Why the last call of the source has failed.
     source_failure: Option<String>,
     directory: Directory,
@@ -164,6 +170,8 @@ pub struct Supervisor {
     creation_objection: Option<WaitCause>,
     /// How far it is with making its data a new cluster.
     continuation: ContinuationStage,
+    /// Since when so many voters have been gone that no quorum can return.
+    quorum_gone_since: Option<Instant>,
 
     /// When the replica started.
     launched: Instant,
@@ -214,6 +222,7 @@ impl Supervisor {
             tip: note.tip,
             is_restarted: note.cluster != 0,
             is_without_volume: settings.is_without_volume,
+            may_lose_data: settings.may_lose_data_after.is_some(),
             archive_id: settings.archive.map_or(0, |archive| archive.id),
             lease_seconds: settings.archive.map_or(0, |archive| archive.lease_seconds),
             services: settings.services.clone(),
@@ -223,6 +232,7 @@ impl Supervisor {
         Self {
             settings,
             listing: Listing::default(),
+            listed: now,
             source_failure: None,
             directory: Directory::default(),
             own,
@@ -238,6 +248,7 @@ impl Supervisor {
             heard_archive: HeardArchive::default(),
             creation_objection: None,
             continuation: ContinuationStage::None,
+            quorum_gone_since: None,
             launched: now,
             awake_since: now,
             last_step: now,
@@ -257,6 +268,7 @@ impl Supervisor {
         self.directory.take(arrivals, &self.own, &self.listing.addresses, now);
         self.take_archive_outcome(step);
         self.take_shipment_result(step);
+        self.note_gone_voters(now);
 
         // Open, fill or empty the folder, and look at the member.
         let folder_wait = self.tend_folder(step);
@@ -304,6 +316,7 @@ impl Supervisor {
     /// Takes what the source has listed.
     pub fn set_listing(&mut self, listing: Listing) {
         self.listing = listing;
+        self.listed = self.last_step;
     }
 
     /// Takes why the last call of the source has failed; `None` if it has succeeded.

@@ -54,7 +54,12 @@ pub(crate) fn reaches_all_saved(catalog: &Catalog, plan: Option<RestorePlan>) ->
 impl Continuation {
     /// Continues data that may lack writes, without an archive.
     pub fn after_loss() -> Self {
-        Self { generation: Generation::default(), lost_after: Some(0) }
+        Self::after_loss_of(0)
+    }
+
+    /// Does the same where the lost cluster is known to have reached a revision.
+    pub(crate) fn after_loss_of(revision: i64) -> Self {
+        Self { generation: Generation::default(), lost_after: Some(revision) }
     }
 
     /// Continues an archive that has all writes of its last generation.

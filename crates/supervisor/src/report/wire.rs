@@ -106,6 +106,10 @@ struct ReportMessage {
     lease_seconds: u32,
     #[prost(uint64, tag = "47")]
     continued_index: u64,
+    #[prost(bool, tag = "48")]
+    may_lose_data: bool,
+    #[prost(int64, tag = "49")]
+    revision: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -197,6 +201,8 @@ fn message_of(report: Report, verdict: Option<Verdict>) -> ReportMessage {
         is_restarted: report.is_restarted,
         is_without_volume: report.is_without_volume,
         generation: report.generation,
+        may_lose_data: report.may_lose_data,
+        revision: report.revision,
     }
 }
 
@@ -237,6 +243,8 @@ fn report_of(message: ReportMessage) -> Report {
         is_restarted: message.is_restarted,
         is_without_volume: message.is_without_volume,
         generation: message.generation,
+        may_lose_data: message.may_lose_data,
+        revision: message.revision,
     }
 }
 
@@ -314,7 +322,7 @@ mod tests {
     #[test]
     fn each_state_has_the_documented_fields() {
         type Row = (fn(&mut Report), &'static [u8], &'static [u8]);
-        let rows: [Row; 17] = [
+        let rows: [Row; 19] = [
             (|report| report.state = DataState::Closed, b"\x40\x01", b""),
             (|report| report.state = DataState::Rejected { newer: None }, b"\x40\x03", b""),
             // An old copy at a replica of release 0.1.2.
@@ -353,6 +361,8 @@ mod tests {
             (|report| report.ability = ArchiveAbility::Unable, b"", b"\xe0\x02\x03"),
             (|report| report.archive_id = 9, b"", b"\xed\x02\x09\0\0\0"),
             (|report| report.lease_seconds = 9, b"", b"\xf0\x02\x09"),
+            (|report| report.may_lose_data = true, b"", b"\x80\x03\x01"),
+            (|report| report.revision = 9, b"", b"\x88\x03\x09"),
             (|report| report.work = Work::Claimed, b"", b"\xd0\x02\x01"),
             (|report| report.work = Work::Finishing, b"", b"\xd0\x02\x01\xd8\x02\x01"),
         ];

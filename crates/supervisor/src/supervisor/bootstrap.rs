@@ -3,6 +3,9 @@
 //! Each of the first replicas records a *pact*: the nonces of all of them. A nonce enters one pact
 //! only, and a replica opens its member only when all have recorded the same one. So two clusters
 //! never share a replica, and a replica that was wiped cannot take its former vote again.
+//!
+//! Replicas that may lose their data need no pact. Under the same conditions, the one with the
+//! lowest address starts empty as after a loss, and the others join it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +14,7 @@ use quorate_types::{Instant, MemberId};
 use tracing::info;
 
 use super::{Step, Supervisor};
+use crate::archive::start::Continuation;
 use crate::host::{MemberView, NewMember};
 use crate::mailbox::AskFailure;
 use crate::note::ReplicaNote;
@@ -88,6 +92,15 @@ impl Supervisor {
     /// Records a pact, or returns what is missing for one.
     fn enter_pact(&mut self, step: &mut Step<'_>) -> Result<(), Vec<String>> {
         match self.possible_pact(step.now) {
+            Ok(pact) if self.creates_after_loss(step.now) => {
+                let first = pact.iter().min_by_key(|party| &party.address);
+                let is_first = first.is_some_and(|party| party.id == self.own.nonce);
+                if is_first && self.continuer(step.now).is_none() {
+                    info!("creating the cluster");
+                    self.announce(Continuation::after_loss(), step);
+                }
+                Ok(())
+            }
             Ok(pact) => {
                 self.record(ReplicaNote { pact, ..self.note.clone() }, step);
                 Ok(())

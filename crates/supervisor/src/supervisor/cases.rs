@@ -84,6 +84,7 @@ impl TestReplica {
             wish: Wish::default(),
             may_create: true,
             is_without_volume: true,
+            may_lose_data_after: None,
             deadlines: StopDeadlines::new(GRACE_PERIOD),
             archive: None,
             ends_archive: false,
@@ -145,6 +146,13 @@ impl TestReplica {
         self
     }
 
+    /// Lets its settings give up data after 20 s.
+    pub(super) fn losing_data(mut self) -> Self {
+        self.supervisor.settings.may_lose_data_after = Some(Duration::from_secs(20));
+        self.supervisor.own.may_lose_data = true;
+        self
+    }
+
     /// Takes the steps of some seconds, and returns the result of the last one.
     pub(super) fn run_for(&mut self, seconds: u64) -> StepOutput {
         let end = self.now + Duration::from_secs(seconds);
@@ -188,6 +196,7 @@ impl TestReplica {
 
     fn step(&mut self) -> StepOutput {
         self.now += STEP_INTERVAL;
+        self.supervisor.set_listing(self.supervisor.listing.clone());
         self.supervisor.step(self.now, &mut self.host)
     }
 }

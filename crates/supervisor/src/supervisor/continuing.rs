@@ -65,7 +65,10 @@ impl Supervisor {
     /// Carries out the order, or logs why it is refused.
     pub(super) fn continue_from_here(&mut self, step: &mut Step<'_>) {
         match self.check_order(step.now).and_then(|()| self.data_to_continue()) {
-            Ok(ContinuedData::Own(how)) => self.announce(how, step),
+            Ok(ContinuedData::Own(how)) => {
+                warn!("continuing from the data of this replica as a new cluster");
+                self.announce(how, step);
+            }
             Ok(ContinuedData::Archived(how)) => {
                 warn!("continuing from the archive, and giving up what it lacks");
                 // The order accepts only the damage that the readiness has named.
@@ -145,7 +148,7 @@ impl Supervisor {
         let is_archive_unused = self.own_archive_conflict().is_some()
             || self.archive.catalog().is_some_and(Catalog::is_blank);
         if !self.has_archive() || (has_data && is_archive_unused) {
-            return Ok(ContinuedData::Own(Continuation::after_loss()));
+            return Ok(ContinuedData::Own(Continuation::after_loss_of(self.own.revision)));
         }
         let catalog = self.usable_catalog()?;
         let is_archive_newer = self.state.is_running()
@@ -164,8 +167,7 @@ impl Supervisor {
     }
 
     /// Closes the member, and lets the others know what is about to happen.
-    fn announce(&mut self, how: Continuation, step: &mut Step<'_>) {
-        warn!("continuing from the data of this replica as a new cluster");
+    pub(super) fn announce(&mut self, how: Continuation, step: &mut Step<'_>) {
         // A member that has never received anything has nothing to continue from.
         let is_blank = self.own.is_running() && self.own.index == 0;
         let is_side_of_fork =

@@ -34,7 +34,8 @@ impl Supervisor {
             return None;
         }
         // The order is checked against what the others say, so it waits for their reports.
-        if step.now >= self.awake_since + self.election_time() && step.host.take_order() {
+        let has_heard_others = step.now >= self.awake_since + self.election_time();
+        if has_heard_others && (step.host.take_order() || self.gives_own_order(step)) {
             self.continue_from_here(step);
             return self.is_continuing().then_some(WaitCause::Joining);
         }

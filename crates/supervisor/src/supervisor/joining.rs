@@ -102,7 +102,9 @@ impl Supervisor {
             let is_continued = other.predecessors.contains(&self.own.cluster);
             let is_restored = other.origin == self.own.cluster;
             let is_serving = other.generation.is_open();
-            (is_continued && (is_serving || is_forked)) || (is_restored && is_serving && is_stuck)
+            (is_continued && (is_serving || is_forked))
+                || (is_restored && is_serving && is_stuck)
+                || self.gives_way_to(other)
         });
         let Some(successor) = successor.cloned() else { return };
         if !self.own.is_empty() {
@@ -135,6 +137,7 @@ impl Supervisor {
         // A replica is proven only by its service in the same cluster.
         if self.own.cluster != other.cluster {
             self.own.ready_ms = None;
+            self.own.revision = other.revision;
         }
         self.own.cluster = other.cluster;
         self.own.generation = other.generation;

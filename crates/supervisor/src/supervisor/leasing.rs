@@ -105,7 +105,12 @@ impl Supervisor {
     /// Returns the end of a chain that this empty replica may seal without an order.
     pub(super) fn chain_to_outwait(&self, now: Instant) -> Option<SegmentHead> {
         let is_waiting = self.own.is_empty() && !self.own.is_stopping() && !self.is_led(now);
-        if self.own.lease_seconds == 0 || !is_waiting || self.archive.end() != ArchiveEnd::Open {
+        is_waiting.then(|| self.leased_chain())?
+    }
+
+    /// Returns the end of an open chain that promises a lease, if a restore would reach that end.
+    pub(super) fn leased_chain(&self) -> Option<SegmentHead> {
+        if self.own.lease_seconds == 0 || self.archive.end() != ArchiveEnd::Open {
             return None;
         }
         let catalog = self.usable_catalog().ok()?;
@@ -122,7 +127,11 @@ impl Supervisor {
         if !self.is_listed() {
             return Some("this replica is not listed yet".to_owned());
         }
-        let may_have_data = |report: &Report| !report.is_empty() || report.is_restoring();
+        let may_have_data = |report: &Report| {
+            // Such a member has counted for no quorum.
+            let is_fetching = report.is_running() && report.is_half_fetched;
+            !(report.is_empty() || is_fetching) || report.is_restoring()
+        };
         let listed = || self.listing.addresses.iter().filter(|address| !self.is_own(address));
         let last_reports = listed().filter_map(|it| Some(&self.directory.at(it)?.report));
         if let Some(holder) =

@@ -8,12 +8,19 @@ use super::Supervisor;
 use super::folder_state::CatchUp;
 use crate::host::MemberView;
 use crate::report::{DiskHealth, LeaderContact, RestoreStage};
+use crate::timing::FRESH;
 
 impl Supervisor {
     /// Brings the replica's own report up to date.
     pub(super) fn update_own_report(&mut self, view: Option<&MemberView>, now: Instant) {
         self.describe_process(now);
+        let cluster = self.own.cluster;
         self.describe_folder();
+        if self.own.may_lose_data {
+            self.own.revision *= i64::from(self.own.cluster == cluster);
+            let heard = self.of_cluster(FRESH, now).map(|report| report.revision);
+            self.own.revision = heard.chain(view.map(|view| view.revision)).max().unwrap_or(0);
+        }
         if let Some(view) = view {
             self.describe_member(view);
             self.describe_progress(view, now);

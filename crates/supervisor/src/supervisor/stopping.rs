@@ -94,6 +94,11 @@ impl Supervisor {
         if self.is_released(now) {
             return true;
         }
+        // A platform that removes all replicas starts no successor.
+        let is_last = self.directory.fresh(now).all(|other| other.is_stopping());
+        if self.own.may_lose_data && is_last && now >= since + self.settings.deadlines.drain() {
+            return true;
+        }
         // Its copy may be the last one, so it stays with or without a leader.
         if self.settings.is_without_volume && self.has_whole_data() {
             return false;

@@ -119,6 +119,9 @@ impl Supervisor {
         if self.continuer(now).is_some() {
             return WaitCause::Joining;
         }
+        if let Some(cause) = self.recovery_wait(now) {
+            return cause;
+        }
         let Some(other) = self.led_reports(now).find(|other| other.cluster != self.own.cluster)
         else {
             return self.advice_without_quorum(now);
