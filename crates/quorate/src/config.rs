@@ -9,7 +9,7 @@ mod credentials;
 mod data;
 pub(crate) mod engine;
 #[cfg(feature = "serde")]
-mod file;
+pub(crate) mod file;
 pub(crate) mod first_start;
 pub(crate) mod identity;
 pub(crate) mod maintenance;

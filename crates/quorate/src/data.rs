@@ -325,7 +325,9 @@ fn open_memory(data: &MemoryData, folder: HeldData, identity: Identity) -> OpenD
         log,
         folder,
         disk: None,
-        quota_default: None,
+        quota_default: crate::settings::Engine::Checkpoint
+            .default_quota()
+            .filter(|_| data.is_in_service),
         repairs,
     }
 }

@@ -50,6 +50,14 @@ pub enum OpenError {
     /// A configuration value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// A variable of the environment is missing or invalid.
+    #[error("{name}: {reason}")]
+    Variable {
+        /// Its name.
+        name: String,
+        /// What is wrong. It has no part of a secret.
+        reason: String,
+    },
     /// The data folder belongs to another member or cluster than the configured one.
     #[error(
         "data folder {path} belongs to {found}, not to {expected}: correct the configuration, or \
@@ -166,6 +174,42 @@ impl OpenError {
     }
 
     /// Returns `false`: opening a member writes nothing on behalf of a caller.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
+/// The reason why `Replica::serve_http` has ended.
+#[cfg(feature = "axum")]
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// An address cannot be bound, or the signals cannot be received.
+    #[error("cannot listen for {what}")]
+    Listen {
+        /// The address, or the signals.
+        what: String,
+        /// The error of the system.
+        #[source]
+        cause: std::io::Error,
+    },
+    /// The replica has stopped with this error.
+    #[error(transparent)]
+    Stopped(#[from] crate::Error),
+}
+
+#[cfg(feature = "axum")]
+impl ServeError {
+    pub(crate) fn listen(what: &str, cause: std::io::Error) -> Self {
+        Self::Listen { what: what.to_owned(), cause }
+    }
+
+    /// Returns whether the call may succeed later, because another process has the address.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Listen { cause, .. } if cause.kind() == std::io::ErrorKind::AddrInUse)
+    }
+
+    /// Returns `false`: the call writes nothing on behalf of a caller.
     pub fn is_outcome_unknown(&self) -> bool {
         false
     }

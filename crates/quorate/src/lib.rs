@@ -5,13 +5,9 @@
 //! transactions are strictly serializable. An acknowledged write is durable on a quorum.
 //!
 //! ```no_run
-//! use quorate::{Config, Replica, Replicas, Security};
-//!
-//! # #[cfg(feature = "tls-no-provider")]
+//! # #[cfg(feature = "serde")]
 //! async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//!     let security = Security::shared_secret(std::env::var("SHOP_SECRET")?);
-//!     let config = Config::new("/data/shop").over_tcp(security);
-//!     let replica = Replica::start(config, Replicas::dns("shop-peers:2380"))?;
+//!     let replica = quorate::Replica::from_env()?;
 //!     replica.on_ready().await?;
 //!
 //!     let db = replica.client();
@@ -45,7 +41,8 @@
 //! | transactions | [`Client::txn`]; [`Client::transact`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
 //! | look back, and repair | [`Client::history`], [`Client::undo`], [`Client::restore`] |
-//! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
+//! | leader election | [`Client::singleton`] |
+//! | a prefix in memory | [`Client::cache`]; [`Range::max_staleness`] for other reads |
 //! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
 //! | keys that expire | [`Client::put_with_ttl`], [`Client::lease`] |
 //! | counters, safe retries | [`add`], [`Txn::run_once`] |
@@ -110,9 +107,9 @@
 //!   program uses that provider: with both compiled in, rustls cannot choose one, and panics.
 //! - `tls-no-provider`: the same with the provider that the process has installed. All three
 //!   features offer the items that are marked with this one.
-//! - `serde`: [values of your own types](typed), and a [`Config`] that is read from a file.
-//! - `axum`: `Replica::serve` and `Node::serve`, which run an axum service and its member on one
-//!   port, and stop both in order.
+//! - `serde`: [values of your own types](typed), and settings from the environment or from a file.
+//! - `axum`: `Replica::serve_http`, `Replica::serve` and `Node::serve`, which run an axum service
+//!   and its member, and stop both in order. Errors are responses, and rate limits a layer.
 //! - `tokio`: a [`Socket`] from a stream of tokio, for other servers.
 //! - `metrics`: `monitoring::MetricsBridge`, an adapter for the crate `metrics`.
 //! - `object-store`: an [`Archive`] in S3, Google Cloud Storage or Azure.
@@ -176,6 +173,8 @@ pub use quorate_transport::tcp::Security;
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 pub use replica::Replica;
 pub use replica::settings::Replicas;
+#[cfg(feature = "serde")]
+pub use replica::written::ReplicaSettings;
 #[doc(hidden)]
 pub use tools::archive;
 pub use tools::{backup, migration, repair};

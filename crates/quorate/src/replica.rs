@@ -2,6 +2,8 @@
 
 mod archived;
 pub(crate) mod gateway_host;
+#[cfg(feature = "axum")]
+pub(crate) mod http;
 pub(crate) mod monitoring;
 mod process;
 #[cfg(feature = "axum")]
@@ -9,6 +11,8 @@ mod router;
 pub(crate) mod settings;
 pub(crate) mod simulated;
 pub(crate) mod source;
+#[cfg(feature = "serde")]
+pub(crate) mod written;
 
 use std::sync::Arc;
 
@@ -70,6 +74,23 @@ impl Replica {
         Ok(Self(Arc::new(ReplicaOwner(process::start(config, replicas)?))))
     }
 
+    /// Starts a replica with the [settings in the environment](crate::ReplicaSettings). Needs the
+    /// feature `serde`.
+    ///
+    /// ```no_run
+    /// // QUORATE_ALONE=memory cargo run
+    /// let replica = quorate::Replica::from_env()?;
+    /// # Ok::<(), quorate::OpenError>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError::Variable`] if one is missing or invalid, and those of [`Self::start`].
+    #[cfg(feature = "serde")]
+    pub fn from_env() -> Result<Self, OpenError> {
+        crate::ReplicaSettings::from_env()?.start()
+    }
+
     /// Returns a handle that stays valid whatever becomes of the replica's role or folder. While
     /// the replica knows no cluster, requests wait until their timeout.
     pub fn client(&self) -> Client {
@@ -77,6 +98,8 @@ impl Replica {
     }
 
     /// Returns whether the replica serves requests, and else what it waits for. It does not block.
+    /// It is not ready for the first time until the [caches](Client::cache) of its client are
+    /// loaded.
     ///
     /// ```
     /// # fn probe(replica: &quorate::Replica) -> (u16, String) {
@@ -85,23 +108,30 @@ impl Replica {
     /// # }
     /// ```
     pub fn readiness(&self) -> Readiness {
-        self.shared().state.lock().readiness.clone()
+        self.shared().shown_readiness()
     }
 
     /// Returns a future that completes when the replica is ready.
     ///
     /// # Errors
     ///
-    /// [`Error::Stopped`] or that of [`Self::on_stop`] if the replica stops before that.
+    /// [`Error::Stopped`] or that of [`Self::on_stop`] if the replica stops before that, and the
+    /// failure of a cache that cannot be loaded.
     pub fn on_ready(&self) -> Pending<()> {
         let mut state = self.shared().state.lock();
-        match &state.outcome {
+        let is_ready = self.shared().readiness_of_store(&state).is_ready();
+        let served = match &state.outcome {
             Some(outcome) => {
                 Pending::ready(outcome.clone().and(Err(Error::Stopped(StopCause::Closed))))
             }
-            None if state.readiness.is_ready() => Pending::ready(Ok(())),
+            None if is_ready => Pending::ready(Ok(())),
             None => self.awaiting(&mut state.awaiting_ready),
-        }
+        };
+        let client = self.client();
+        Pending::steps(client.runtime(), async move {
+            served.await?;
+            client.caches_loaded().await
+        })
     }
 
     /// Returns a future that completes when the replica has stopped and released its folder.
@@ -111,7 +141,8 @@ impl Replica {
     /// - [`RemoteError::HistoryLost`](crate::error::RemoteError::HistoryLost) if the cluster was
     ///   restored or continued from other data while the client was in use. Revisions, locks and
     ///   watches have lost their meaning then. End the process, so that the platform restarts it.
-    ///   A replica without a volume first hands its data over.
+    ///   A replica without a volume first hands its data over, and one that
+    ///   [may lose data](Replicas::may_lose_data_after) goes on instead.
     /// - [`StopCause::NotHandedOver`] if a replica without a volume, or with an archive, has had to
     ///   stop while its data were needed.
     /// - [`StopCause::Folder`] if its folder has failed, and still does.

@@ -42,7 +42,12 @@ impl Config {
     /// Returns whether the member heeds its container. Tests and simulations with data in memory
     /// run alike on all machines.
     pub(crate) fn heeds_container(&self) -> bool {
-        !matches!(self.data, Data::Memory(_))
+        !matches!(self.data, Data::Memory(_)) || self.has_log_in_memory()
+    }
+
+    /// Returns whether the log of a real service takes memory.
+    pub(crate) fn has_log_in_memory(&self) -> bool {
+        matches!(&self.data, Data::Memory(data) if data.is_in_service)
     }
 
     pub(crate) fn budget(&self) -> MemoryBudget {
@@ -58,16 +63,17 @@ impl Config {
     pub(crate) fn tuning(&self) -> Tuning {
         let budget = self.budget();
         let most = Tuning::default();
+        let log_size = if self.has_log_in_memory() { ByteSize::mib(2) } else { ByteSize::gib(16) };
         Tuning {
             heartbeat_interval: self.heartbeat_interval,
             election_timeout: self.election_timeout,
             commands_pending_max: self.requests_pending_max,
             log_keep_entries: self.log_keep_entries,
-            log_keep_size: self.log_keep_size,
+            log_keep_size: self.log_keep_size.min(log_size),
             snapshot_rate_max: self.snapshot_rate_max,
             flush_after_size: self
                 .flush_after_size
-                .unwrap_or(budget.part(8, most.flush_after_size)),
+                .unwrap_or(budget.part(8, most.flush_after_size).min(log_size)),
             // Writes beyond it are refused, which only a stated budget may cause earlier.
             commands_pending_size_max: match budget {
                 MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
@@ -165,6 +171,12 @@ impl MemoryBudget {
     /// Returns the memory of the default history on an engine that keeps it in memory.
     pub(crate) fn for_history(self) -> ByteSize {
         self.part(8, MEMORY_MAX)
+    }
+
+    /// Returns the room for data that a replica fetches again after each loss. The allocator may
+    /// keep the memory of the former copy for other threads, so two copies have to fit.
+    pub(crate) fn for_state_without_disk(self) -> ByteSize {
+        self.part(2, MEMORY_MAX)
     }
 
     /// Returns the room for a state in memory. In a container that is an estimate, which leaves

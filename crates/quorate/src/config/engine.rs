@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-#[cfg(feature = "durable")]
 use quorate_types::ByteSize;
 
 /// The engine that stores a member's state in its data folder. Members of one cluster can have
@@ -28,7 +27,6 @@ pub enum Engine {
 
 impl Engine {
     /// Returns the quota of a member without one. Data in memory must end before the memory does.
-    #[cfg(feature = "durable")]
     pub(crate) fn default_quota(self) -> Option<ByteSize> {
         (self == Self::Checkpoint).then_some(ByteSize::gib(1))
     }

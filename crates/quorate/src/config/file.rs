@@ -1,5 +1,8 @@
 //! The file format of a configuration.
 
+pub(crate) mod replica_keys;
+pub(crate) mod variables;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,6 +15,7 @@ use quorate_types::ByteSize;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
 
+use self::replica_keys::{WrittenArchive, WrittenReplicas};
 use super::Config;
 use crate::config::cluster::Cluster;
 use crate::config::engine::Engine;
@@ -39,14 +43,29 @@ use crate::config::remote_clients::written::WrittenClients;
 /// ```
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        ConfigFile::deserialize(deserializer)?.read().map_err(D::Error::custom)
+        let written = ConfigFile::deserialize(deserializer)?;
+        if written.replicas.is_some() || written.archive.is_some() || written.alone.is_some() {
+            let text = "`replicas`, `archive` and `alone` are read by `ReplicaSettings`";
+            return Err(D::Error::custom(text));
+        }
+        if written.data.is_none() {
+            return Err(D::Error::missing_field("data"));
+        }
+        written.read().map_err(D::Error::custom)
     }
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ConfigFile {
-    data: PathBuf,
+pub(crate) struct ConfigFile {
+    pub(crate) data: Option<PathBuf>,
+    pub(crate) alone: Option<String>,
+    pub(crate) replicas: Option<WrittenReplicas>,
+    pub(crate) archive: Option<WrittenArchive>,
+    #[serde(default, deserialize_with = "without_echo")]
+    secret: Option<String>,
+    #[serde(default, deserialize_with = "without_echo")]
+    accepted_secret: Option<String>,
     name: Option<String>,
     cluster: Option<WrittenCluster>,
     members_at: Option<std::collections::BTreeMap<String, String>>,
@@ -89,6 +108,20 @@ struct ConfigFile {
     #[serde(rename = "tree_history")]
     v2_history: Option<WrittenHistory>,
     tcp: Option<WrittenTcp>,
+}
+
+/// What is wrong with a key. The reason names further keys in backticks.
+#[derive(Debug, thiserror::Error)]
+#[error("`{key}`: {reason}")]
+pub(crate) struct KeyFault {
+    pub(crate) key: &'static str,
+    pub(crate) reason: String,
+}
+
+impl KeyFault {
+    pub(crate) fn new(key: &'static str, reason: impl Into<String>) -> Self {
+        Self { key, reason: reason.into() }
+    }
 }
 
 #[derive(Deserialize)]
@@ -137,7 +170,7 @@ struct WrittenKeptHistory {
 /// A text such as `1h30m`.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
-struct Time(Duration);
+pub(crate) struct Time(pub(crate) Duration);
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "WrittenSize")]
@@ -211,12 +244,14 @@ fn without_echo<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Res
             let name = text.strip_prefix(kind).and_then(|rest| rest.split_once('`'));
             name.is_some_and(|(name, _)| name.len() < 16)
         };
-        if names_field("missing field `") || names_field("unknown field `") {
+        let is_about_presence = text == variables::EMPTY || text.starts_with(variables::UNSET);
+        if names_field("missing field `") || names_field("unknown field `") || is_about_presence {
             return error;
         }
         D::Error::custom(
-            "`security` and `remote_clients` take \"insecure\", a table with the text `secret`, or \
-             a table with the table `tls`, which has the paths of the certificate and its key",
+            "a secret is a text; `security` and `remote_clients` take \"insecure\", a table with \
+             the text `secret`, or a table with the table `tls`, which has the paths of the \
+             certificate and its key",
         )
     })
 }
@@ -285,20 +320,38 @@ macro_rules! set {
 }
 
 impl ConfigFile {
-    fn read(self) -> Result<Config, &'static str> {
-        if self.join.is_some() && self.rejoin.is_some() {
-            return Err("`join` and `rejoin` are mutually exclusive");
+    /// Returns the protection between members, which has two spellings.
+    fn take_security(&mut self) -> Result<Option<WrittenSecurity>, KeyFault> {
+        match (self.secret.take(), self.accepted_secret.take(), self.security.take()) {
+            (None, None, security) => Ok(security),
+            (None, Some(_), _) => Err(KeyFault::new("accepted_secret", "it needs `secret`")),
+            (Some(_), _, Some(_)) => Err(KeyFault::new("security", "it excludes `secret`")),
+            #[cfg(feature = "tls-no-provider")]
+            (Some(own), accepted, None) => Ok(Some(match accepted {
+                Some(accepted) => WrittenSecurity::Secrets { own, accepted },
+                None => WrittenSecurity::Secret(own),
+            })),
+            #[cfg(not(feature = "tls-no-provider"))]
+            (Some(_), _, None) => Err(KeyFault::new("secret", "it needs the feature \"tls\"")),
         }
+    }
+
+    /// Returns the configuration. Without `data`, its folder is empty.
+    pub(crate) fn read(mut self) -> Result<Config, KeyFault> {
+        if self.join.is_some() && self.rejoin.is_some() {
+            return Err(KeyFault::new("rejoin", "`join` and `rejoin` are mutually exclusive"));
+        }
+        let security = self.take_security()?;
         let written = self;
         let mut config = Config::new("");
-        config.data = super::Data::Folder(written.data);
+        config.data = super::Data::Folder(written.data.unwrap_or_default());
         if let Some(name) = written.name {
             config = config.named(name);
         }
         if let Some(address) = written.address {
             config = config.at(address);
         }
-        if let Some(security) = written.security {
+        if let Some(security) = security {
             config = config.over_tcp(security.read());
         }
         #[cfg(feature = "discovery-no-provider")]

@@ -12,8 +12,9 @@ use crate::config::identity::Identity;
 use crate::config::seal::Seal;
 use crate::ids::draw_data_id;
 
-/// The data of one member in memory, for tests. Clones share the data, so a member can be closed
-/// and opened again while a clone exists. Only one member at a time may use it.
+/// The data of one member in memory, for tests and for replicas that
+/// [may lose them](crate::Replicas::may_lose_data_after). Clones share the data, so a member can be
+/// closed and opened again while a clone exists. Only one member at a time may use it.
 ///
 /// ```
 /// use quorate::{Config, MemoryData, Node};
@@ -41,6 +42,8 @@ pub struct MemoryData {
     pub(crate) registration: Arc<Mutex<Option<String>>>,
     /// Whether a member is using the data.
     pub(crate) in_use: Arc<AtomicBool>,
+    /// Whether they are those of a real service, and so must fit into its container.
+    pub(crate) is_in_service: bool,
 }
 
 impl MemoryData {
@@ -64,7 +67,17 @@ impl MemoryData {
             #[cfg(feature = "discovery-no-provider")]
             registration: Arc::default(),
             in_use: Arc::default(),
+            is_in_service: false,
         }
+    }
+
+    /// Limits the data as those of the checkpoint engine are. A simulation does that itself.
+    pub(crate) fn in_service(self) -> Self {
+        if quorate_runtime::threads::is_simulated() {
+            return self;
+        }
+        self.engine.make_scarce();
+        Self { is_in_service: true, ..self }
     }
 
     /// Returns what a loss of power would leave of the data. Applications must not use it.

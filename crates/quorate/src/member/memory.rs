@@ -68,7 +68,10 @@ impl MemberMemory {
         let budget = config.budget();
         let simulated = container_budget();
         let engine_quota = engine_quota.or(simulated.map(|_| ByteSize::gib(1)));
-        let stated_room = engine_quota.and(config.memory).and(budget.for_state());
+        let stated_room = match config.has_log_in_memory() {
+            true => Some(budget.for_state_without_disk()),
+            false => engine_quota.and(config.memory).and(budget.for_state()),
+        };
         let stated_quota = config.space_quota.filter(|_| !config.is_quota_default);
         let default_quota =
             config.space_quota.or(engine_quota).into_iter().chain(stated_room).min();

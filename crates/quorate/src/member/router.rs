@@ -233,6 +233,15 @@ pub(crate) async fn serve_with(
     closed
 }
 
+/// Serves a few routes on a further port, with the same care for connections and little memory.
+pub(crate) async fn serve_beside(listener: tokio::net::TcpListener, routes: Router) {
+    let share = DEVICES.get().is_none().then(Share::now);
+    let listener = LimitedListener::new(listener, share, ByteSize::mib(2));
+    let routes = routes.layer(middleware::from_fn(watch_connection));
+    let routes = routes.into_make_service_with_connect_info::<HttpCaller>();
+    let _never = axum::serve(listener, routes).await;
+}
+
 /// Adds the member's route to an application, and the layers that watch and drain its requests.
 fn with_member(routes: ServedRoutes, entrance: Entrance, draining: &watch::Sender<bool>) -> Router {
     let mut app = routes.app.layer(middleware::from_fn_with_state(draining.clone(), admit));

@@ -199,7 +199,8 @@ impl Shared {
             (Some(Ok(())), _) => problems.push(Problem::Stopped(StopCause::Closed)),
             (None, Readiness::Waiting(cause)) => {
                 problems.push(Problem::of_wait(cause));
-                let lacks_leader = matches!(cause, WaitCause::NoQuorum { .. });
+                let lacks_leader =
+                    matches!(cause, WaitCause::NoQuorum { .. } | WaitCause::Recovering { .. });
                 problems.extend((lacks_leader && operator.is_none()).then_some(Problem::NoLeader));
             }
             (None, _) => {}

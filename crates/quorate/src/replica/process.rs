@@ -15,6 +15,7 @@ mod readiness_log;
 mod reporters;
 mod routes;
 mod shipment;
+mod shown;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use quorate_supervisor::internal::{
     Mailbox, ReplicaHost as _, ReplicaNote, STEP_INTERVAL, StopDeadlines, Supervisor,
     SupervisorSettings,
 };
-use quorate_supervisor::{Listing, Readiness, WaitCause};
+use quorate_supervisor::{Listing, Readiness, ReplicaRole, WaitCause};
 use quorate_transport::tcp::TcpTransport;
 use tracing::{error, info};
 
@@ -63,6 +64,9 @@ pub(crate) struct Shared {
     pub(crate) deadlines: StopDeadlines,
     pub(super) is_without_volume: bool,
     pub(super) has_archive: bool,
+    may_lose_data: bool,
+    #[cfg(feature = "axum")]
+    pub(super) metrics_port: super::settings::MetricsPort,
     switch: Arc<Switch>,
     mailbox: Arc<Mutex<Mailbox>>,
     pub(super) audit: Arc<AuditLog>,
@@ -81,6 +85,10 @@ pub(crate) struct SharedState {
     /// Whether requests wait because there are two sets of data.
     pub(super) is_disputed: bool,
     pub(super) was_ready: bool,
+    /// The role with which it was last ready.
+    role: Option<ReplicaRole>,
+    /// Whether a caller has seen it ready. Until then, caches hold that back.
+    was_shown_ready: bool,
     pub(super) waiting_since: Option<quorate_types::Instant>,
     /// A member of the replica reports them among its own.
     pub(super) folder_problems: Vec<Problem>,
@@ -142,19 +150,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let lister = Lister::new(replicas.clone(), address.is_none());
     let former = note.addresses.last().filter(|own| replicas.source.could_list(&own.address));
     let address = address.or(former.map(|own| own.address.clone()));
-    let state = SharedState::new(&config, &replicas, address);
-    let shared = Arc::new(Shared {
-        client: switch.client(config.request_timeout),
-        switch,
-        mailbox: Arc::default(),
-        audit: Arc::default(),
-        gateway: GatewayState::new(&config),
-        deadlines: StopDeadlines::new(replicas.grace_period),
-        is_without_volume: replicas.is_without_volumes,
-        has_archive: replicas.archive.is_some(),
-        state: Mutex::new(state),
-        changed: Condvar::new(),
-    });
+    let shared = Arc::new(Shared::new(&config, &replicas, switch, address));
     let listed = Arc::downgrade(&shared);
     let addresses = AddressKeeper::new(&config, &note);
     let order = folder.as_ref().map(ReplicaFolder::order);
@@ -190,6 +186,8 @@ impl SharedState {
             has_member_served: false,
             is_disputed: false,
             was_ready: false,
+            role: None,
+            was_shown_ready: false,
             waiting_since: Some(quorate_types::Instant::ZERO),
             folder_problems: Vec::new(),
             saved: SavedRevision::default(),
@@ -215,6 +213,35 @@ impl SharedState {
 }
 
 impl Shared {
+    fn new(
+        config: &Config,
+        replicas: &Replicas,
+        switch: Arc<Switch>,
+        address: Option<String>,
+    ) -> Self {
+        let client = switch.client(config.request_timeout);
+        let name = (config.name != Config::new("").name).then(|| config.name.clone());
+        client.set_process_name(name.or(address.clone()).unwrap_or_else(source::host_name));
+        if replicas.may_lose_data_after.is_some() {
+            switch.outlive_losses(&client);
+        }
+        Self {
+            client,
+            switch,
+            mailbox: Arc::default(),
+            audit: Arc::default(),
+            gateway: GatewayState::new(config),
+            deadlines: StopDeadlines::new(replicas.grace_period),
+            is_without_volume: replicas.is_without_volumes,
+            has_archive: replicas.archive.is_some(),
+            may_lose_data: replicas.may_lose_data_after.is_some(),
+            #[cfg(feature = "axum")]
+            metrics_port: replicas.metrics_port.clone(),
+            state: Mutex::new(SharedState::new(config, replicas, address)),
+            changed: Condvar::new(),
+        }
+    }
+
     pub(super) fn member_with_data(&self) -> Option<Operator> {
         let state = self.state.lock();
         state.operator.clone().filter(|_| state.has_member_served)
@@ -281,21 +308,6 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    fn set_readiness(&self, readiness: Readiness) {
-        let mut state = self.state.lock();
-        let is_ready = readiness.is_ready();
-        state.was_ready |= is_ready;
-        let since = state.waiting_since.unwrap_or_else(|| self.client.now());
-        state.waiting_since = matches!(readiness, Readiness::Waiting(_)).then_some(since);
-        let awaiting =
-            if is_ready { std::mem::take(&mut state.awaiting_ready) } else { Vec::new() };
-        // The shutdown shows from its signal or call on, and until the folder is released.
-        let is_stopping = state.deadline.is_some() || state.stop.is_some();
-        state.readiness = if is_stopping { Readiness::Stopping } else { readiness };
-        drop(state);
-        awaiting.into_iter().for_each(|promise| promise(Ok(Response::Done)));
-    }
-
     fn finish(&self, outcome: Result<(), Error>) {
         let error = outcome.clone().err().unwrap_or(Error::Stopped(StopCause::Closed));
         self.switch.end(error.clone());
@@ -355,6 +367,8 @@ impl Runner {
         let clock = &shared.client;
         let routes = Routes::new(shared.switch.clone(), self.connector());
         let mut host = ProcessHost::new(self.config.clone(), folder, shared.clone(), routes);
+        // Data in memory must be freed when the host puts them aside.
+        self.config.data = Data::Folder(Default::default());
         host.change_engine();
         let mut supervisor = self.supervise_at(&location, note, &mut host);
         host.archive = self.archive.take();
@@ -505,6 +519,7 @@ impl Runner {
             wish: self.replicas.wish.clone(),
             may_create: self.replicas.may_create,
             is_without_volume: self.replicas.is_without_volumes,
+            may_lose_data_after: self.replicas.may_lose_data_after,
             deadlines: self.shared.deadlines,
             archive: self.replicas.archive_settings(),
             ends_archive: self.replicas.ends_archive,

@@ -30,7 +30,8 @@ impl Replica {
     /// [`Self::shutdown`]. Handlers, and then responses, have a third of the
     /// [grace period](crate::Replicas::grace_period). Needs the feature `axum`.
     ///
-    /// If `app` can be built only from what the store holds, use [`Self::open_and_serve`].
+    /// [`Self::serve_http`] also binds the port, listens for the signal, and adds probes. If `app`
+    /// can be built only from what the store holds, use [`Self::open_and_serve`].
     ///
     /// ```
     /// # use quorate::{Config, Replica, Replicas};
@@ -130,7 +131,7 @@ impl Replica {
         }
     }
 
-    async fn serve_routes(
+    pub(super) async fn serve_routes(
         &self,
         listener: impl Listener<Addr: fmt::Debug>,
         routes: ServedRoutes,
@@ -171,7 +172,7 @@ impl Replica {
 }
 
 /// Waits until one of two futures completes, and drops both.
-async fn either(first: impl Future, second: impl Future) {
+pub(super) async fn either(first: impl Future, second: impl Future) {
     let mut first = pin!(first);
     let mut second = pin!(second);
     poll_fn(|context| match first.as_mut().poll(context) {

@@ -16,7 +16,7 @@ use quorate_types::ByteSize;
 use crate::config::first_start::MEMBERS_MAX;
 use crate::config::maintenance::AutoCompaction;
 use crate::config::remote_clients::RemoteClients;
-use crate::config::{Config, Network, check_name, within, wrong};
+use crate::config::{Config, Data, Network, check_name, within, wrong};
 use crate::error::ConfigError;
 use crate::replica::source::{self, Source};
 
@@ -40,9 +40,20 @@ pub struct Replicas {
     pub(crate) archive: Option<Archive>,
     pub(crate) ends_archive: bool,
     pub(crate) is_without_volumes: bool,
+    pub(crate) may_lose_data_after: Option<Duration>,
+    pub(crate) metrics_port: MetricsPort,
     pub(crate) grace_period: Duration,
     /// Whether the program `member` lacks a secret, certificates and the flag for plain text.
     pub(crate) has_unchosen_plain_text: bool,
+}
+
+/// Where `Replica::serve_http` serves the metrics.
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "axum"), expect(dead_code, reason = "no server"))]
+pub(crate) enum MetricsPort {
+    Default,
+    At(String),
+    None,
 }
 
 impl Replicas {
@@ -197,6 +208,38 @@ impl Replicas {
         self
     }
 
+    /// States that the service would rather lose data than stop. It suits a leader, locks, and
+    /// settings that can be put again. The replicas are [without volumes](Self::without_volumes),
+    /// and may keep their data [in memory](Config::in_memory). Default: a person decides.
+    ///
+    /// Once a quorum of the voters has been neither listed nor responding for `time`, 5 s to a day,
+    /// the others go on from the newest data that they have, or empty. Tokens rise, sessions are
+    /// lost, and watches end as after a compaction; the client, caches and runners go on. A replica
+    /// that has been ready stays so without a quorum.
+    ///
+    /// If the listing is wrong while the network is split, there are two clusters, each with a
+    /// leader. When they meet, the older one gives way, and its data are lost. It is refused with
+    /// an archive, a fixed list or a StatefulSet.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// let replicas = quorate::Replicas::dns("peers:2380");
+    /// let replicas = replicas.may_lose_data_after(Duration::from_secs(15));
+    /// ```
+    pub fn may_lose_data_after(mut self, time: Duration) -> Self {
+        self.may_lose_data_after = Some(time);
+        self.without_volumes()
+    }
+
+    /// Sets where `Replica::serve_http` serves the metrics, as `host:port`; `none` for nowhere.
+    /// Default: the port 9464 on the address of the service, unless that is taken.
+    pub fn metrics_at(mut self, address: impl Into<String>) -> Self {
+        let address = address.into();
+        let is_none = address.eq_ignore_ascii_case("none");
+        self.metrics_port = if is_none { MetricsPort::None } else { MetricsPort::At(address) };
+        self
+    }
+
     /// States how long the platform lets the process run after the call of
     /// [`Replica::shutdown`](crate::Replica::shutdown), or the signal of `Replica::serve`; 1 s to a
     /// day. Default: 30 s, as in Kubernetes and ECS. With too short a time the replica gives up
@@ -267,6 +310,8 @@ impl Replicas {
             archive: None,
             ends_archive: false,
             is_without_volumes: false,
+            may_lose_data_after: None,
+            metrics_port: MetricsPort::Default,
             grace_period: Duration::from_secs(30),
             has_unchosen_plain_text: false,
         }
@@ -293,6 +338,12 @@ impl Replicas {
             within("backups (count)", count, 1, 10_000)?;
         }
         self.archive.iter().try_for_each(validate_archive)?;
+        self.validate_loss()?;
+        if let MetricsPort::At(address) = &self.metrics_port
+            && crate::address::host_and_port(address).is_none()
+        {
+            return Err(wrong("metrics_at", format!("{address:?}"), "host:port, or none".into()));
+        }
         #[cfg(feature = "discovery-no-provider")]
         let has_discovery = config.discovery.is_some();
         #[cfg(not(feature = "discovery-no-provider"))]
@@ -313,6 +364,21 @@ impl Replicas {
             return Err(wrong("network", "None".to_owned(), expected));
         }
         self.validate_source(config)
+    }
+
+    fn validate_loss(&self) -> Result<(), ConfigError> {
+        let Some(time) = self.may_lose_data_after else { return Ok(()) };
+        let field = "may_lose_data_after";
+        within(field, time, Duration::from_secs(5), Duration::from_hours(24))?;
+        let expected = match &self.source {
+            _ if self.archive.is_some() => "none beside an archive, which has `loss_max` for that",
+            _ if self.backups.is_some() => "none beside backups, which the replicas would ignore",
+            Source::List(_) | Source::StatefulSet(_) => {
+                "none with fixed addresses, which never show that a replica is gone"
+            }
+            Source::Dns(_) | Source::Custom(_) => return Ok(()),
+        };
+        Err(wrong(field, format!("{time:?}"), expected.to_owned()))
     }
 
     fn validate_source(&self, config: &Config) -> Result<(), ConfigError> {
@@ -358,6 +424,11 @@ impl Replicas {
             let size = ByteSize::new(HISTORY_SIZE.bytes().min(quota / 4));
             *config = config.clone().keep_history(HISTORY_TIME, size);
             config.is_history_default = true;
+        }
+        if let Data::Memory(data) = &mut config.data
+            && self.may_lose_data_after.is_some()
+        {
+            *data = data.clone().in_service();
         }
         config.voter_missing_after = self.wish.replace_after;
         config.former_heap = Some(Arc::default());

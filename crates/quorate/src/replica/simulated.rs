@@ -1,6 +1,8 @@
 //! The volume, the network and the source of a replica in a simulation of services.
 
 use std::cell::Cell;
+use std::ffi::OsString;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_archive::ArchiveStore;
@@ -59,6 +61,12 @@ pub trait ReplicaMachine: MemberDevices + Sync {
 
     /// Creates a transport.
     fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport>;
+
+    /// Returns the variables that the simulation has given the process.
+    fn variables(&self) -> Vec<(OsString, OsString)>;
+
+    /// Lets the process handle the signal to stop, and returns a future that completes with it.
+    fn stop_signal(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
     /// Takes the replica that the process has started.
     fn adopt(&self, replica: ReplicaControl);
@@ -159,7 +167,7 @@ impl ReplicaControl {
 
     /// Returns its readiness.
     pub fn readiness(&self) -> Readiness {
-        self.0.state.lock().readiness.clone()
+        self.0.shown_readiness()
     }
 
     /// Returns the handle of its member, if it has one.

@@ -45,7 +45,12 @@ impl Source {
     /// ordinals of the pods that create the cluster.
     pub(crate) fn list(&self, first: Range<u64>) -> Result<Listing, String> {
         match self {
-            Self::Dns(name) => Ok(Listing::unordered(resolve(name)?)),
+            Self::Dns(name) => {
+                let listing = Listing::unordered(resolve(name)?);
+                let is_complete = listing.addresses().len() != SAMPLE_SIZE
+                    || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+                Ok(if is_complete { listing } else { listing.sample() })
+            }
             Self::StatefulSet(service) => {
                 let (set, _) = set_and_ordinal(&host_name())?;
                 let pods = first.map(|ordinal| pod_address(service, &format!("{set}-{ordinal}")));
@@ -193,6 +198,9 @@ fn full_name(host: &str, resolv_conf: &str) -> String {
     };
     name.trim_end_matches('.').to_owned()
 }
+
+/// Route 53, and with it ECS, responds with at most so many of the records of a name.
+const SAMPLE_SIZE: usize = 8;
 
 /// Docker resolves short names itself, and passes on the domains of each machine.
 const DOCKER_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);

@@ -1,8 +1,10 @@
 //! The public API of members with their data in memory.
 
 mod assignments;
+mod background_work;
 mod backups;
 mod barriers;
+mod cache_faults;
 mod cached;
 mod chosen_revisions;
 mod computed;

@@ -321,7 +321,9 @@ impl Problem {
     pub(crate) fn of_wait(cause: &WaitCause) -> Self {
         use ProblemKind as Kind;
         let kind = match cause {
-            WaitCause::NoQuorum { is_lost: false, .. } => Kind::NoLeader,
+            WaitCause::NoQuorum { is_lost: false, .. } | WaitCause::Recovering { .. } => {
+                Kind::NoLeader
+            }
             WaitCause::NoQuorum { .. }
             | WaitCause::NoFinalBackup { .. }
             | WaitCause::Backups { .. }
@@ -332,7 +334,7 @@ impl Problem {
             | WaitCause::Unreachable { .. } => Kind::CannotReach,
             WaitCause::Archive { .. } => Kind::AwaitsArchive,
             WaitCause::OldVersion { .. } => Kind::OldVersion,
-            WaitCause::Joining => Kind::Joining,
+            WaitCause::Joining | WaitCause::Cache { .. } => Kind::Joining,
             _ => Kind::CannotStart,
         };
         Self::Waiting { cause: cause.to_string(), kind }

@@ -334,9 +334,14 @@ impl ReplicaHost for ProcessHost {
 
     fn put_aside(&mut self, kind: AsideKind) -> Result<(), String> {
         match &self.folder {
+            // No person would remove the folders that are kept.
+            Some(folder) if self.shared.may_lose_data => {
+                folder.put_aside(AsideKind::Replaceable)?
+            }
             Some(folder) => folder.put_aside(kind)?,
             None => {
                 let data = MemoryData::new();
+                let data = if self.config.has_log_in_memory() { data.in_service() } else { data };
                 if let Some(machine) = MACHINE.get() {
                     machine.put_aside(kind != AsideKind::Replaceable, &data);
                 }

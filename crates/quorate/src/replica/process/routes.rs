@@ -7,6 +7,7 @@ use quorate_client::Connector;
 use quorate_client::dispatch::Dispatcher;
 use quorate_client::remote::switch::{Route, Switch};
 use quorate_supervisor::internal::RouteChoice;
+use quorate_types::ClusterId;
 use quorate_types::lineage::{Era, Relation};
 use tracing::warn;
 
@@ -23,12 +24,25 @@ pub(super) struct Routes {
     local: (Weak<Route>, Instant),
     /// The end of the history that callers may have seen, on any route.
     seen: Option<Era>,
+    /// The cluster of that history.
+    cluster: Option<ClusterId>,
+    /// The losses of history that the client had outlived at the last look.
+    loss_count: Option<u64>,
 }
 
 impl Routes {
     pub(super) fn new(switch: Arc<Switch>, connector: Option<Connector>) -> Self {
         let local = (Weak::new(), Instant::now());
-        Self { switch, connector, choice: RouteChoice::Nowhere, remote: None, local, seen: None }
+        Self {
+            loss_count: switch.loss_count(),
+            switch,
+            connector,
+            choice: RouteChoice::Nowhere,
+            remote: None,
+            local,
+            seen: None,
+            cluster: None,
+        }
     }
 
     pub(super) fn follow(&mut self, choice: RouteChoice, node: Option<&Node>) {
@@ -37,6 +51,12 @@ impl Routes {
         self.follow_log_history(
             node.filter(|_| [&choice, &self.choice].contains(&&RouteChoice::Local)),
         );
+        let cluster = match &choice {
+            RouteChoice::Remote(cluster, _) => Some(*cluster),
+            RouteChoice::Local => node.map(Node::cluster_id),
+            RouteChoice::Nowhere => None,
+        };
+        self.follow_loss(cluster);
         if choice == self.choice {
             return;
         }
@@ -73,10 +93,26 @@ impl Routes {
         self.choice = choice;
     }
 
-    /// Ends the client if its route has another history than it has seen.
+    /// Begins without a route and without a past, if the client has outlived a loss of history or
+    /// is about to enter another cluster.
+    fn follow_loss(&mut self, next: Option<ClusterId>) {
+        let is_other = next.zip(self.cluster).is_some_and(|(next, known)| next != known);
+        self.cluster = next.or(self.cluster);
+        if is_other && self.loss_count.is_some() && self.switch.loss_count() == self.loss_count {
+            self.switch.note_loss();
+        }
+        if self.switch.loss_count() != self.loss_count {
+            self.loss_count = self.switch.loss_count();
+            self.remote.take().into_iter().for_each(|former| former.retire());
+            self.choice = RouteChoice::Nowhere;
+            self.seen = None;
+        }
+    }
+
+    /// Tells the client if its route has another history than it has seen.
     fn follow_log_history(&mut self, local: Option<&Node>) {
-        if let Some(Err(error @ Error::Remote(RemoteError::HistoryLost))) = self.check_remote() {
-            self.switch.end(error);
+        if let Some(Err(Error::Remote(RemoteError::HistoryLost))) = self.check_remote() {
+            self.switch.note_loss();
         }
         let lineage = local.map(|node| node.member().driver.lineage());
         let of_remote = self.remote.as_ref().and_then(|remote| remote.tip());

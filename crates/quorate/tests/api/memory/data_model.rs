@@ -248,7 +248,7 @@ fn revoked_leases_delete_their_keys() {
     let mut watcher = node.watch(Watch::all()).wait().unwrap();
     node.lease_revoke(7).wait().unwrap();
     assert_eq!(watcher.next().unwrap().unwrap().events.len(), 2, "in one revision");
-    assert_eq!(node.lease_keep_alive(7).wait().unwrap().ttl, 0);
+    assert_eq!(refused(node.lease_keep_alive(7).wait()), KvError::LeaseNotFound { lease: 7 });
     assert_eq!(node.lease_time_to_live(7, false).wait().unwrap().ttl, -1);
     assert_eq!(refused(node.lease_revoke(7).wait()), KvError::LeaseNotFound { lease: 7 });
     let put = PutRequest { lease: 7, ..PutRequest::new("k", "v") };

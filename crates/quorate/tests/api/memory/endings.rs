@@ -235,7 +235,7 @@ fn waiting_for_a_setting_ends_with_the_member() {
     node.close().wait().unwrap();
     assert!(matches!(waiting.join().unwrap(), Err(Error::Stopped(_))));
     assert!(matches!(config.changed(i64::MAX).wait(), Err(Error::Stopped(_))));
-    assert_eq!(*config.get(), 7);
+    assert!(matches!(config.get(), Err(Error::Stopped(_))));
 }
 
 #[test]

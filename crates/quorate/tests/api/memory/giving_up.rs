@@ -156,7 +156,7 @@ fn slow_parser_does_not_block_other_tasks() {
     let slow = slow.wait().unwrap();
     node.put("k", "value").wait().unwrap();
     is_in.recv().unwrap();
-    let later = slow.changed(slow.state().revision);
+    let later = slow.changed(slow.state().unwrap().revision);
     let renewals = || node.metrics().successes("LeaseKeepAlive");
     let before = renewals();
     eventually(|| (renewals() > before).then_some(()));

@@ -18,7 +18,7 @@ fn live(node: &Node) -> LiveConfig<u32> {
 
 /// Waits until the state has this revision.
 fn until(config: &LiveConfig<u32>, revision: i64) -> LiveState<u32> {
-    let mut state = config.state();
+    let mut state = config.state().expect(RESPONDS);
     while state.revision < revision {
         state = config.changed(state.revision).wait().expect(RESPONDS);
     }
@@ -30,12 +30,15 @@ fn until(config: &LiveConfig<u32>, revision: i64) -> LiveState<u32> {
 fn live_value_follows_its_key() {
     let node = open();
     let config = live(&node);
-    assert_eq!((*config.get(), config.state().problem), (7, None));
+    assert_eq!((*config.get().unwrap(), config.state().unwrap().problem), (7, None));
     let revision = put(&node, " 8\n");
     assert_eq!(*until(&config, revision).value, 8);
-    assert_eq!(*config.get(), 8);
+    assert_eq!(*config.get().unwrap(), 8);
     let opened_later = live(&node);
-    assert_eq!((*opened_later.get(), opened_later.state().revision), (8, revision));
+    assert_eq!(
+        (*opened_later.get().unwrap(), opened_later.state().unwrap().revision),
+        (8, revision)
+    );
     let revision = node.delete("size").wait().unwrap().header.revision;
     assert_eq!(*until(&config, revision).value, 7, "without a key the default holds");
     node.put("size2", "1").wait().unwrap();
@@ -65,9 +68,17 @@ fn invalid_value_keeps_the_last_valid_one() {
     assert_eq!((*state.value, state.problem), (10, None));
 
     put(&node, "worse");
-    let opened_later = live(&node).state();
-    assert_eq!(*opened_later.value, 7, "there was no good value since it was opened");
+    let opened_later = live(&node).state().unwrap();
+    assert_eq!(*opened_later.value, 10, "the history has the last valid value");
     assert!(opened_later.problem.is_some());
+
+    let worst = put(&node, "worst");
+    node.compact(worst).wait().unwrap();
+    let without_history = live(&node);
+    assert!(matches!(without_history.get(), Err(Error::Recipe(RecipeError::BadValue { .. }))));
+    let repaired = without_history.changed(0);
+    put(&node, "11");
+    assert_eq!(*repaired.wait().unwrap().value, 11);
 }
 
 #[test]
@@ -79,8 +90,8 @@ fn panicking_parser_is_an_invalid_value() {
     };
     put(&node, "abcd");
     let config = LiveConfig::open(&node, "size", 0, parse).wait().unwrap();
-    assert_eq!(*config.get(), 4);
-    let before = config.state().revision;
+    assert_eq!(*config.get().unwrap(), 4);
+    let before = config.state().unwrap().revision;
     put(&node, "abcdef");
     let state = config.changed(before).wait().unwrap();
     assert_eq!(*state.value, 4);

@@ -86,7 +86,7 @@ fn a_loss_is_ready_also_at_the_end_of_a_slice() {
 fn the_first_load_of_a_cache_yields() {
     let node = filled();
     let cached = node.cached_with("k/", |_| Ok::<_, &str>(1).inspect(|_| work()));
-    assert_yields(async { assert_eq!(cached.await.unwrap().view().len(), STEPS) });
+    assert_yields(async { assert_eq!(cached.await.unwrap().view().unwrap().len(), STEPS) });
 }
 
 #[test]
