@@ -119,6 +119,9 @@ pub(crate) enum Command {
     /// List, retry or cancel the jobs of a running cluster.
     #[command(subcommand)]
     Jobs(data::JobsAction),
+    /// Let a delivery of a running cluster go on without the change that blocks it.
+    #[command(subcommand)]
+    Deliveries(data::DeliveriesAction),
     /// List the revisions of a running cluster with their user, time and counts, newest first.
     #[command(after_help = running::POINTS)]
     History(running::History),

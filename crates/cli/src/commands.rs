@@ -3,6 +3,7 @@
 mod archive;
 mod backups;
 mod bench;
+mod deliveries;
 mod dump;
 mod history;
 mod import;
@@ -53,6 +54,7 @@ pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Fa
         Command::Watch(arguments) => keys::watch(&arguments, out),
         Command::Dump(arguments) => dump::run(&arguments, scratch, out),
         Command::Jobs(action) => jobs::run(&action, out),
+        Command::Deliveries(action) => deliveries::run(action, out),
         Command::History(arguments) => history::history(&arguments, out),
         Command::Diff(arguments) => history::diff(&arguments, out),
         Command::Undo(arguments) => history::undo(&arguments, out),

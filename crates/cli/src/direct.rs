@@ -9,6 +9,7 @@ use quorate::security::SharedSecret;
 use quorate::{Client, ClientCredentials, Connector, Error};
 
 use crate::arguments::running::{DirectAccess, RunningCluster};
+use crate::environment;
 use crate::failure::Failure;
 
 impl RunningCluster {
@@ -51,7 +52,10 @@ pub(crate) fn is_address(text: &str) -> bool {
 /// Returns the credentials to try, the most likely first.
 fn candidates(access: &DirectAccess) -> Result<Vec<ClientCredentials>, Failure> {
     let read = |file: &Path| std::fs::read(file).map_err(|it| Failure::io("read", file, &it));
-    let identity = &access.identity;
+    let identity = &match access.secret_file.is_some() || environment::secret().is_some() {
+        true => access.identity.clone(),
+        false => environment::with_certificate(&access.identity),
+    };
     match (&identity.cacert, identity.cert.as_ref().zip(identity.key.as_ref())) {
         (Some(authority), Some((certificate, key))) => {
             let [authority, certificate, key] = [read(authority)?, read(certificate)?, read(key)?];
@@ -73,8 +77,7 @@ fn candidates(access: &DirectAccess) -> Result<Vec<ClientCredentials>, Failure> 
 
 fn secret(access: &DirectAccess) -> Result<Option<Vec<u8>>, Failure> {
     let Some(file) = &access.secret_file else {
-        let given = std::env::var_os("QUORATE_SECRET").filter(|secret| !secret.is_empty());
-        return Ok(given.map(|secret| secret.into_vec()));
+        return Ok(environment::secret().map(|secret| secret.into_vec()));
     };
     // The argument may be the secret itself, so the message does not show it.
     let failure = |error| Failure::io("read", "--secret-file".as_ref(), &error);

@@ -6,6 +6,7 @@
 mod arguments;
 mod commands;
 mod direct;
+mod environment;
 mod failure;
 mod operations;
 mod progress;
@@ -29,6 +30,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if words.get(1).is_some_and(|command| command == "member") {
         return quorate_member::main(words.into_iter().skip(1));
     }
+    let words = environment::with_first_argument(words);
     let arguments = match Arguments::try_parse_from(&words) {
         Ok(arguments) => arguments,
         Err(error) if error.use_stderr() && words.iter().any(|it| it == "--json") => {

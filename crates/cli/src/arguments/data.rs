@@ -1,4 +1,4 @@
-//! The arguments of the commands for keys and jobs.
+//! The arguments of the commands for keys, jobs and deliveries.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -145,6 +145,22 @@ pub(crate) struct JobChoice {
     /// All dead jobs of the queue.
     #[arg(long)]
     pub(crate) dead: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum DeliveriesAction {
+    /// Move the change aside at which a delivery waits. `quorate status` names it.
+    Skip {
+        #[command(flatten)]
+        cluster: RunningCluster,
+        /// The name of the delivery, with its namespace.
+        name: String,
+        /// The key of the change, with its namespace.
+        #[arg(value_name = "KEY")]
+        changed_key: OsString,
+        /// The revision of the change.
+        revision: i64,
+    },
 }
 
 /// The states, in the order in which jobs are listed.

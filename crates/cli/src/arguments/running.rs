@@ -15,6 +15,7 @@ use super::ClusterAccess;
 pub(crate) struct RunningCluster {
     /// HOST:PORT of replicas or members, separated by commas. A DNS name stands for its records.
     ///
+    /// Leave it out where the variables of a replica are set, such as $QUORATE_REPLICAS_DNS.
     /// status, history, diff and undo also take the http:// or https:// URLs of gateways.
     pub(crate) address: String,
     #[command(flatten)]

@@ -1,8 +1,10 @@
 //! Runs the program `quorate`, alone and with every etcd of this machine.
 
 mod backups;
+mod deliveries;
 mod direct;
 mod dumping;
+mod environment;
 mod following;
 mod importing;
 mod inspecting;

@@ -19,7 +19,7 @@ fn a_remedy_names_a_command_alone_or_with_all_its_arguments() {
             continue;
         }
         // The capitals name no address and no file, so the command ends once it has been parsed.
-        let output = site.quorate(line).output().expect(WORKS);
+        let output = site.quorate(&line.replace("REVISION", "7")).output().expect(WORKS);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(!said.contains("--help"), "quorate {line}: {said}");
     }

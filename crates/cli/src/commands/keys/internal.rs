@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_kv_api::jobs::labels::{GROUP, GroupRecord, LABEL, split_named};
 use quorate_kv_api::jobs::parts::owner_of;
 use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN};
-use quorate_kv_api::room::{KeyPurpose, VOTERS_KEY};
+use quorate_kv_api::room::KeyPurpose;
 use quorate_kv_api::{KeyValue, bookkeeping, delivery, indexes};
 
 use crate::failure::Failure;
@@ -97,10 +97,8 @@ fn is_of_recipe(kv: &KeyValue) -> bool {
     let is_bookkeeping = match KeyPurpose::of(&kv.key, &kv.value, kv.lease) {
         KeyPurpose::Record => true,
         // That of a lock is empty. Those of an election or a registry have values of the service.
-        KeyPurpose::Claim => {
-            kv.value.is_empty() || bookkeeping::is_marked(&kv.value) || kv.key == VOTERS_KEY
-        }
+        KeyPurpose::Claim => kv.value.is_empty() || bookkeeping::is_marked(&kv.value),
         KeyPurpose::Data => false,
     };
-    is_bookkeeping || delivery::is_failed_key(&kv.key)
+    is_bookkeeping || kv.key.starts_with(b"/quorate/") || delivery::is_failed_key(&kv.key)
 }
