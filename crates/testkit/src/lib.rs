@@ -74,10 +74,10 @@ pub use runner::{Options, run_plan, run_seed};
 pub use sabotage::Sabotage;
 #[cfg(feature = "mutants")]
 pub use scenarios::mutants;
+pub use scenarios::recipes;
 #[cfg(feature = "scenarios")]
 #[doc(hidden)]
-pub use scenarios::platform;
-pub use scenarios::recipes;
+pub use scenarios::{leadership, platform};
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;
 pub use violation::Violation;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_testkit::mutants::{
     BugSearch, Class, Mutant, Row, Scenario, Selection, TABLE, measure, row,
 };
-use quorate_testkit::{Options, platform, run_seed};
+use quorate_testkit::{Options, leadership, platform, run_seed};
 use quorate_types::mutant;
 use quorate_types::mutants::select;
 
@@ -52,6 +52,14 @@ fn bugs_of_replicas_are_found_and_shrunk() {
         }
     }
     assert!(missed.is_empty(), "{}", missed.join("\n"));
+}
+
+#[test]
+fn a_bug_of_replicas_that_may_lose_their_data_is_found() {
+    let _selected = select(Selection::of(Mutant::M531));
+    let sim = leadership::simulation().seeds(0..60).shrink_timeout(Duration::ZERO);
+    let finding = sim.try_run().expect_err("it is found");
+    assert!(finding.to_string().contains("Quorate promises"), "{finding}");
 }
 
 #[test]

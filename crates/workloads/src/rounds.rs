@@ -72,14 +72,14 @@ workloads! {
         undo_a_job, lose_a_claim, contend => audit;
     runners: take_turns, keep_order, outlast_a_cut, drop_at_work, treat_handlers, shut_down;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
-    registries: register, discover, crowd;
-    caches: follow, load, catch_up, feed;
+    registries: register, discover, beat, crowd;
+    caches: follow, load, restart, catch_up, feed;
     schedules: step_by_step, claim_late, run_hindered, keep_time, contend => audit;
     transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last,
         run_programs, take_turns, read_much, repeat, meet_phantoms, serve_a_list;
-    shards: hand_over, rearrange, contend;
+    shards: hand_over, rearrange, lead, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
-    deliveries: step_by_step, interrupt, persevere, contend => audit;
+    deliveries: step_by_step, interrupt, persevere, unblock, contend => audit;
     indexes: contend, insert_once, strip_a_rival,
         query_beside_writes, reindex, read_late, roll, fill_last_seat,
         follow_model, build, keep_values, make_permanent, change_form => audit;

@@ -40,12 +40,17 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("change_stream::on_stop", OF_NODE),
     exempt("metrics::metrics", OF_NODE),
     exempt("readiness::on_ready", OF_NODE),
+    exempt("recipes/assignment::set_process_name", "each simulated replica calls it at its start"),
+    exempt("recipes/rate_limit::layer", OF_AXUM),
+    exempt("recipes/rate_limit::with_permits", OF_AXUM),
+    exempt("recipes/task::supervise", OF_AXUM),
 ];
 
 const LOCAL: &str = "makes no request";
 const OF_BACKENDS: &str = "creates the responses of backends, such as that of the simulator";
 const OF_OBSERVERS: &str = "runs inside the simulated calls of an observer; public for the gateway";
 const OF_NODE: &str = "needs the threads of a node; tested with real members";
+const OF_AXUM: &str = "serves axum; the tests of services simulate it";
 const STREAM: &str = "implements a trait with poll_next";
 
 const fn exempt(call: &'static str, reason: &'static str) -> Exempt {

@@ -1,6 +1,8 @@
 //! What a replica finds on its machine.
 
 use std::cell::{Cell, RefCell};
+use std::ffi::OsString;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
@@ -124,6 +126,16 @@ impl ReplicaMachine for CurrentMachine {
 
     fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport> {
         Arc::new(LinkTransport::new(cluster, member))
+    }
+
+    fn variables(&self) -> Vec<(OsString, OsString)> {
+        let changed = super::system::variables::of_process(current()).into_iter();
+        changed.filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+
+    fn stop_signal(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let mut signal = machines::handle_signal(current());
+        Box::pin(async move { _ = signal.changed().await })
     }
 
     fn adopt(&self, replica: ReplicaControl) {

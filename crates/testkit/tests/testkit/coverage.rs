@@ -150,6 +150,8 @@ fn unsimulated(api: &[Function]) -> Vec<String> {
     simulations.push(source("testkit/src/scenarios/recipes.rs"));
     simulations.push(source("testkit/src/actors/background_tests.rs"));
     simulations.push(source("testkit/src/scenarios/platform/skipped_release.rs"));
+    simulations.push(source("testkit/src/scenarios/leadership.rs"));
+    simulations.extend(sources("workloads/src").into_values());
     let is_simulated = |function: &&Function| {
         known.contains(function.call.as_str())
             || simulations.iter().any(|code| calls(code, function, api))

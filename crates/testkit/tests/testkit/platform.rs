@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-use quorate_testkit::{Report, platform};
+use quorate_testkit::{Report, leadership, platform};
 
 use crate::sampling;
 
@@ -77,6 +77,11 @@ fn replicas_keep_their_promises() {
 #[test]
 fn a_run_repeats_exactly() {
     assert_eq!(check(20, None), check(20, None));
+}
+
+#[test]
+fn a_singleton_and_a_cache_outlast_the_loss_of_most_pods() {
+    leadership::simulation().seeds(sampling::seeds(0..60)).run();
 }
 
 #[test]

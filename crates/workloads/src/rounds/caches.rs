@@ -5,15 +5,17 @@ mod outages;
 
 use std::time::Duration;
 
-use quorate::recipes::LiveConfig;
-use quorate::{Client, Range, add, delete, put};
+use quorate::recipes::{LiveConfig, LiveState, RecipeError, WorkFault};
+use quorate::{CachedView, Client, Error, KeyValue, Range, add, delete, put};
 use tokio::time::timeout;
 
 pub(super) use self::feeds::feed;
 pub(super) use self::outages::catch_up;
 use super::number_in;
+use super::runners::expect_problem;
 use crate::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};
 use crate::platform::{chance, ensure, now, pick, random, secs, with_shared};
+use crate::unreliable::UnreliableBackend;
 
 /// The time and the revision of each acknowledged write.
 #[derive(Default)]
@@ -43,17 +45,8 @@ pub(super) async fn follow(me: &Caller) -> Tried {
         );
         let step = async {
             let revision = write(db).await?;
-            let view = if chance(50) { cache.view() } else { cache.at_least(revision).await? };
-            let stored = db.list(Range::prefix("values/").revision(view.revision())).await?;
-            let (valid, invalid): (Vec<_>, Vec<_>) =
-                stored.iter().partition(|it| it.value != "invalid");
-            let is_equal =
-                valid.iter().map(|it| number_in(Some(it))).eq(view.iter().map(|it| *it.1));
-            ensure(
-                is_equal && invalid.len() == view.invalid().count(),
-                "a cache equals the store at its revision",
-                &stored,
-            );
+            let view = if chance(50) { cache.view()? } else { cache.at_least(revision).await? };
+            check_view(db, &view).await?;
             let reached = cache.at_least(revision).await?.revision();
             ensure(
                 reached >= revision,
@@ -80,18 +73,60 @@ pub(super) async fn load(me: &Caller) -> Tried {
     };
     let loading = async {
         let cache = me.own.typed::<i64>("values/").cached().await?;
-        Ok((cache.view(), cache))
+        Ok((cache.view()?, cache))
     };
     let ((first, cache), last) = tokio::try_join!(loading, changing)?;
     let last = cache.at_least(last.header.revision).await?;
-    for view in [first, last] {
-        let stored = me.own.list(Range::prefix("values/").revision(view.revision())).await?;
-        let is_equal = stored.iter().map(|it| number_in(Some(it))).eq(view.iter().map(|it| *it.1));
-        ensure(is_equal, "a cache equals the store at its revision", stored);
-    }
+    check_view(&me.own, &first).await?;
+    check_view(&me.own, &last).await?;
     let parse = |_: &[u8]| -> Tried<i64> { std::panic::resume_unwind(Box::new("a bug")) };
     let state = LiveConfig::open(&me.own, "values/0", -1, parse).await?.state();
-    ensure(state.problem.is_some(), "a panic of a parser makes a value invalid", state);
+    ensure(is_bad_value(&state), "a panic of a parser makes a value invalid", state);
+    Ok(())
+}
+
+/// Starts a cache while the cluster cannot be reached, and a value has a typing error.
+pub(super) async fn restart(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.without_gaps());
+    let valid = db.txn().then(put("values/0", "7")).commit().await?.header.revision;
+    db.txn().then(put("values/0", "7O")).then(put("values/1", "O")).commit().await?;
+    db.put("values/0", "7OO").await?;
+    backend.cut(secs(2));
+    let cache = db.typed::<i64>("values/").cache();
+    let early = cache.get("2");
+    let waits = early.is_err() == db.loading_cache().is_some();
+    ensure(waits, "a cache that is not loaded has no result", early);
+    me.within(secs(3), "a cache outlasts outages and compactions", db.caches_loaded()).await?;
+    let found = (cache.get("0"), cache.get("1"));
+    // The history has had that value if it still has it.
+    db.get(Range::key("values/0").revision(valid)).await?;
+    let is_right = matches!(&found.0, Ok(Some(it)) if **it == 7) && is_bad_value(&found.1);
+    ensure(is_right, "a new cache has the last valid values, and never a missing key", found);
+    expect_problem(me, &db, |it| matches!(it, WorkFault::MalformedValues(2)));
+    let seen = cache.revision();
+    db.txn().then(put("values/0", "8")).then(delete("values/1")).commit().await?;
+    let repaired = async || Ok(cache.changed(seen).await?.invalid().count() == 0);
+    me.until(AT_ONCE, "a change of a cache can be awaited", repaired).await?;
+    let problems = db.work_report().problems();
+    ensure(problems.is_empty(), "a repair ends the problem of a cache", problems);
+    Ok(())
+}
+
+fn is_bad_value<T>(result: &Tried<T>) -> bool {
+    matches!(result, Err(Error::Recipe(RecipeError::BadValue { .. })))
+}
+
+async fn check_view(db: &Client, view: &CachedView<i64>) -> Tried {
+    let stored = db.list(Range::prefix("values/").revision(view.revision())).await?;
+    let is_invalid = |kv: &&KeyValue| kv.value == "invalid";
+    let has = |kv: &KeyValue| match view.get(&kv.key["values/".len()..]) {
+        Ok(Some(value)) => is_invalid(&kv) || *value == number_in(Some(kv)),
+        missing => is_invalid(&kv) && is_bad_value(&missing),
+    };
+    let is_equal = stored.iter().all(has)
+        && view.iter().count() == stored.len()
+        && view.invalid().count() == stored.iter().filter(is_invalid).count();
+    ensure(is_equal, "a cache equals the store at its revision", stored);
     Ok(())
 }
 
@@ -114,23 +149,49 @@ async fn write(db: &Client) -> Tried<i64> {
 async fn check_live(me: &Caller, db: &Client, live: &LiveConfig<i64>) -> Tried {
     let known = live.state();
     let present = db.get("values/0").await?;
-    let state = match present.map(|it| it.mod_revision) {
-        Some(revision) => {
-            me.within(AT_ONCE, "a live value follows its key", live.changed(revision - 1)).await?
-        }
-        None if *known.value != -1 => {
-            me.within(AT_ONCE, "a live value follows its key", live.changed(known.revision)).await?
-        }
-        None => live.state(),
+    let state = match (present, &known) {
+        (Some(stored), _) => wait_for_change(me, live, stored.mod_revision - 1).await,
+        (None, Ok(known)) if *known.value != -1 => wait_for_change(me, live, known.revision).await,
+        (None, _) => live.state(),
     };
-    let is_right = match db.get(Range::key("values/0").revision(state.revision)).await? {
-        None => *state.value == -1 && state.problem.is_none(),
-        Some(stored) if stored.value == "invalid" => {
-            let was_kept = *known.value != -1 && stored.create_revision <= known.revision;
-            state.problem.is_some() && (*state.value != -1 || !was_kept)
+    let revision = match &state {
+        Err(Error::Recipe(RecipeError::BadValue { revision, .. })) => *revision,
+        state => state.as_ref().map_err(Error::clone)?.revision,
+    };
+    let is_right = match (db.get(Range::key("values/0").revision(revision)).await?, &state) {
+        (None, Ok(state)) => *state.value == -1 && state.problem.is_none(),
+        (Some(stored), Ok(state)) if stored.value == "invalid" => {
+            state.problem.is_some() && *state.value != -1
         }
-        stored => *state.value == number_in(stored.as_ref()) && state.problem.is_none(),
+        (Some(stored), Ok(state)) => {
+            *state.value == number_in(Some(&stored)) && state.problem.is_none()
+        }
+        (stored, Err(_)) => stored.is_some_and(|stored| {
+            let was_known = |it: &LiveState<i64>| stored.create_revision <= it.revision;
+            stored.value == "invalid" && !known.as_ref().is_ok_and(was_known)
+        }),
     };
     ensure(is_right, "a live value is the last valid one, or the default", state);
     Ok(())
+}
+
+/// Returns the first state after a revision, also if no valid value is known in it.
+async fn wait_for_change(me: &Caller, live: &LiveConfig<i64>, after: i64) -> Tried<LiveState<i64>> {
+    if live.state().is_ok() {
+        // A value that is valid once stays so, unless its key is deleted and created again.
+        let changed = tokio::time::timeout(AT_ONCE, live.changed(after)).await;
+        me.expect(
+            changed.is_ok() || live.state().is_err(),
+            "a live value wakes its waiters",
+            after,
+        );
+    }
+    let has_changed = async || {
+        Ok(match live.state() {
+            Err(Error::Recipe(RecipeError::BadValue { revision, .. })) => revision > after,
+            state => state?.revision > after,
+        })
+    };
+    me.until(AT_ONCE, "a live value follows its key", has_changed).await?;
+    live.state()
 }

@@ -1,5 +1,7 @@
 //! Deliveries of the changes of a counter.
 
+mod batches;
+
 use std::future::pending;
 use std::sync::Arc;
 
@@ -11,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
+pub(super) use self::batches::unblock;
 use super::number_in;
 use super::runners::{FOR_LONG, beside, expect_problem};
 use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate};

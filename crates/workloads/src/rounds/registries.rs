@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 
+use quorate::recipes::Heartbeats;
 use quorate::recipes::{
     Instance, InstanceChange, RecipeError, Registration, ServiceRegistry, Session,
 };
@@ -156,5 +157,32 @@ pub(super) async fn crowd(me: &Caller) -> Tried {
     db.put(present.key().to_owned(), vec![0xff_u8]).await?;
     let seen = soon(me, PROMISE, next()).await?;
     me.expect(seen == Some(InstanceChange::Left(new)), PROMISE, seen);
+    Ok(())
+}
+
+/// Sends heartbeats through two processes, and lets one agent fall silent.
+pub(super) async fn beat(me: &Caller) -> Tried {
+    let [one, other] = [(); 2].map(|()| {
+        Heartbeats::new(&crate::unreliable::UnreliableBackend::wrap(&me.own).0, "agents", secs(4))
+    });
+    let [steady, silent] = ["steady", "silent"].map(|name| Instance::new(name, "a"));
+    tokio::try_join!(one.beat(&steady), other.beat(&steady), one.beat(&silent))?;
+    let moved = Instance::new("steady", "b");
+    other.beat(&moved).await?;
+    let before = me.own.get("agents/steady").await?;
+    for heartbeats in [&one, &other].repeat(4) {
+        heartbeats.beat(&moved).await?;
+        tokio::time::sleep(secs(1)).await;
+    }
+    let after = me.own.get("agents/steady").await?;
+    me.expect(after == before, "a heartbeat that changes nothing makes no revision", after);
+    let alive = one.list().await?;
+    me.expect(alive == [moved], "an agent is alive as long as it sends heartbeats", alive);
+    let was_alive = other.remove("steady").await?;
+    one.beat(&steady).await?;
+    let mut changes = other.watch();
+    let first = std::future::poll_fn(|context| changes.poll_next(context)).await.transpose()?;
+    let is_back = was_alive && first == Some(InstanceChange::Joined(steady));
+    me.expect(is_back, "an agent that was removed returns with its next heartbeat", first);
     Ok(())
 }

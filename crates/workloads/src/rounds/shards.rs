@@ -1,5 +1,7 @@
 //! Assignments: how shards move, and that none has two owners.
 
+mod singletons;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use quorate_kv_api::KvError;
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::singletons::lead;
 use super::fences::{holds, is_fence_lost};
 use super::staged_writes::{WriteStage, soon};
 use super::{keeps_waiting, number_in};

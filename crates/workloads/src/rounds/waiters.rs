@@ -38,7 +38,7 @@ pub(super) async fn wake(me: &Caller) -> Tried {
     let enqueue = async { Jobs::new(near, "jobs").enqueue(&"job".into()).await };
     let follow = async {
         let live = LiveConfig::from_text(&far, "setting", 0).await?;
-        let known = live.state();
+        let known = live.state()?;
         if *known.value == 0 { live.changed(known.revision).await } else { Ok(known) }
     };
     try_join!(

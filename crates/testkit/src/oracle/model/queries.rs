@@ -48,7 +48,7 @@ impl Model {
                 view.check_revision_at(*time_us, *found)
             }
             (ViewQuery::Delivery(key), Ok(Response::Delivery(found))) => {
-                let found = found.map(|it| (it.position, it.consumer, it.is_displaced));
+                let found = found.as_ref().map(|it| (it.position, it.consumer, it.is_displaced));
                 same(&found, &self.delivery_at(key, moment))
             }
             (ViewQuery::Usage { prefix, with_nested }, Ok(Response::Usage(all))) => {

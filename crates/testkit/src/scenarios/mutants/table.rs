@@ -350,10 +350,18 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M528, M, "", "client/src/client/typed/index/writing.rs", Platform),
     recipe(Mutant::M529, M, "", "mvcc/src/members/jumps.rs", Platform),
     recipe(Mutant::M530, S, "", "mvcc/src/auth/decide.rs", Permissions),
+    recipe(Mutant::M532, M, "", "client/src/client/work/assignment/shift.rs", Platform),
+    recipe(Mutant::M533, M, "", "client/src/client/work/assignment/shard.rs", Platform),
+    recipe(Mutant::M534, M, "", "client/src/client/keys/mirror/updater.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.
 pub const EXCLUDED: &[ExcludedBug] = &[
+    ExcludedBug {
+        mutant: Mutant::M531,
+        reason: "only the simulation `leadership` has replicas that may lose their data",
+        test: "crates/testkit/tests/mutants.rs",
+    },
     ExcludedBug {
         mutant: Mutant::M36,
         reason: "between its look and its registration a watch is overtaken by another thread \

@@ -75,13 +75,14 @@ pub(super) fn read(me: &Actor, prefix: &'static str) -> Result<(), ActorError> {
 }
 
 fn compare(db: &Client, cached: &Cached, prefix: &'static str) -> Result<(), ActorError> {
-    let view = cached.view();
+    let view = cached.view()?;
     let stored = match db.list(Range::prefix(prefix).revision(view.revision()).local()).wait() {
         Err(Error::Refused(KvError::Compacted { .. })) => return Ok(()),
         other => other?,
     };
     let expected: Vec<_> = stored.iter().map(|kv| (&kv.key[prefix.len()..], &kv.value)).collect();
-    let found: Vec<_> = view.iter().map(|(name, value)| (&name[..], value)).collect();
+    let found = view.iter().map(|it| it.map(|(name, value)| (&name[..], value)));
+    let found: Vec<_> = found.collect::<Result<_, _>>()?;
     ensure!(found == expected, "{view:?} has {found:?}, expected {expected:?}");
     Ok(())
 }

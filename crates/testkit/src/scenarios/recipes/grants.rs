@@ -210,8 +210,8 @@ impl SessionPair<'_> {
     fn configuration(&self) -> Result<(), ActorError> {
         let [one, other] = self.clients();
         let workers = LiveConfig::from_text(other, "workers", 4_u64).wait()?;
-        ensure!(*workers.get() == 4, "the default applies, not {}", workers.get());
-        let mut seen = workers.state().revision;
+        ensure!(*workers.get()? == 4, "the default applies, not {:?}", workers.get());
+        let mut seen = workers.state()?.revision;
         for count in 5..10 {
             self.pause();
             one.put("workers", count.to_string()).wait()?;

@@ -58,8 +58,8 @@ fn count(me: &Actor, db: &Client) -> Result<(), ActorError> {
     let stored = db.get(Range::key(counts.key("count")).revision(revision)).wait()?;
     ensure!(stored.as_ref().is_some_and(|kv| kv.version == next), "{stored:?} is step {next}");
     let listed = counts.list().wait()?.into_iter().find(|entry| entry.name == "count");
-    let in_cache = cached.at_least(revision).wait()?.get("count").copied();
-    let live = *counts.live("count", 0).wait()?.get();
+    let in_cache = cached.at_least(revision).wait()?.get("count")?.copied();
+    let live = *counts.live("count", 0).wait()?.get()?;
     let seen = [listed.map(|entry| entry.value), in_cache, Some(live)];
     ensure!(seen.iter().all(|value| *value >= Some(next)), "{seen:?} after step {next}");
     while let Some(change) = me.block_on(poll_fn(|context| changes.poll_next(context))) {
@@ -80,7 +80,7 @@ fn parse(db: &Client) -> Result<i64, ActorError> {
     let number = |value: &[u8]| from_utf8(value).unwrap_or_default().parse::<u8>();
     let view = db.cached_with("parsed/", number).wait()?.at_least(revision).wait()?;
     let invalid: Vec<_> = view.invalid().map(|(name, _)| name).collect();
-    ensure!(view.get("good") == Some(&7) && invalid == ["bad"], "{view:?} rejects {invalid:?}");
+    ensure!(view.get("good")? == Some(&7) && invalid == ["bad"], "{view:?} rejects {invalid:?}");
     Ok(revision)
 }
 

@@ -68,7 +68,7 @@ fn delete(me: &Actor) -> Result<(), ActorError> {
     me.sleep(millis(500));
     let revocation = db.lease_revoke(lease);
     me.sleep(millis(500));
-    let renewal = db.lease_keep_alive(lease).wait()?;
+    let renewal = db.lease_keep_alive_as_etcd(lease).wait()?;
     let revoked = revocation.wait()?;
     deletion.wait()?;
     crate::ensure!(renewal.ttl == 0, "{renewal:?} follows {revoked:?}");

@@ -2,7 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
 
 use super::calls::{CallResult, Errno, until_zero};
 use crate::service::executor::{ProcessId, current};
@@ -37,6 +38,16 @@ pub(in crate::service) fn set(process: ProcessId, name: &[u8], value: Option<&CS
         let address = kept.map_or(0, |value| value.as_ptr().expose_provenance());
         addresses.entry(process).or_default().insert(name.to_vec(), address);
     });
+}
+
+/// Returns the variables that a process has set, and those that it has removed.
+pub(in crate::service) fn of_process(process: ProcessId) -> Vec<(OsString, Option<OsString>)> {
+    VARIABLES.with_borrow(|Variables { values, addresses }| {
+        let value_at = |address: usize| values.iter().find(|it| it.as_ptr().addr() == address);
+        let text = |bytes: &[u8]| OsStr::from_bytes(bytes).to_owned();
+        let own = addresses.get(&process).into_iter().flatten();
+        own.map(|(name, at)| (text(name), value_at(*at).map(|it| text(it.to_bytes())))).collect()
+    })
 }
 
 /// Takes a name and a value that each end with a zero.

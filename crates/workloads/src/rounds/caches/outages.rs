@@ -15,8 +15,8 @@ use crate::platform::{chance, ensure, millis, pick, secs};
 struct CacheModel {
     /// `None` for an invalid value.
     values: BTreeMap<String, Option<i64>>,
-    /// The live value of the name `0`.
-    live: i64,
+    /// The live value of the name `0`; `None` if its key has never had a valid one.
+    live: Option<i64>,
     revision: i64,
     acknowledged: Instant,
 }
@@ -36,7 +36,8 @@ impl CacheModel {
                 txn = txn.then(put(key, value.map_or(String::new(), |it| format!(" {it}\n"))));
             }
         }
-        next.live = next.values.get("0").map_or(0, |it| it.unwrap_or(self.live));
+        let kept = self.live.filter(|_| self.values.contains_key("0"));
+        next.live = next.values.get("0").map_or(Some(0), |it| it.or(kept));
         next.revision = txn.commit().await?.header.revision;
         next.acknowledged = db.now();
         Ok(next)
@@ -44,16 +45,13 @@ impl CacheModel {
 
     /// Checks a cache that has reached `before`. Returns whether it has reached this state.
     fn check(&self, before: &Self, db: &Client, cache: &Cached<i64>) -> bool {
-        let view = cache.view();
+        let view = cache.view().expect("its updates go on");
         let is_reached = view.revision() >= self.revision;
         let due = if is_reached { self } else { before };
-        let names = view.iter().map(|it| it.0).chain(view.invalid().map(|it| it.0));
-        let mut found = Vec::from_iter(
-            names.map(|it| (it.escape_ascii().to_string(), cache.get(it).map(|it| *it))),
-        );
-        found.sort();
-        let is_equal =
-            view.revision() >= due.revision && found.iter().cloned().eq(due.values.clone());
+        let text = |name: &[u8]| name.escape_ascii().to_string();
+        let valid = view.iter().flatten().map(|(name, value)| (text(name), Some(*value)));
+        let found = BTreeMap::from_iter(valid.chain(view.invalid().map(|it| (text(it.0), None))));
+        let is_equal = view.revision() >= due.revision && found == due.values;
         ensure(is_equal, "a cache equals the store at its revision", (&view, found, due));
         let is_honest = is_reached || db.now().saturating_since(self.acknowledged) <= cache.age();
         ensure(is_honest, "a cache has all writes before its age", cache.age());
@@ -62,11 +60,14 @@ impl CacheModel {
 
     async fn check_live(&self, me: &Caller, live: &LiveConfig<i64>) -> Tried {
         let stored = self.values.get("0");
-        let is_right = || {
-            *live.get() == self.live && live.state().problem.is_some() == (stored == Some(&None))
+        let is_right = || match live.state() {
+            Ok(it) => {
+                Some(*it.value) == self.live && it.problem.is_some() == (stored == Some(&None))
+            }
+            Err(_) => self.live.is_none(),
         };
         me.until(secs(1), "a live value follows its key", async || Ok(is_right())).await?;
-        let known = live.state().revision;
+        let Ok(known) = live.state().map(|state| state.revision) else { return Ok(()) };
         let later = timeout(millis(400), live.changed(known)).await.ok().transpose()?;
         let is_new = later.is_none_or(|it| {
             it.revision > known && (it.revision <= self.revision || stored.is_none())
@@ -128,6 +129,11 @@ pub(in super::super) async fn catch_up(me: &Caller) -> Tried {
         "a stop ends the updates and their waits",
         ends,
     );
-    model.check(&model, &db, &cache);
+    let reads = (cache.get("0"), live.get());
+    me.expect(
+        reads.0.is_err() && reads.1.is_err(),
+        "a cache that has ended fails its reads",
+        reads,
+    );
     cache.at_least(model.revision).await.map(drop)
 }

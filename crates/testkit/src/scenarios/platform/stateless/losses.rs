@@ -126,10 +126,14 @@ pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()
     create(2);
     sleep(secs(1)).await;
     links::heal();
-    await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
-    give_up_after(known.max(saved_revision()));
     let process = machines::process(survivor);
-    pods::order_to_continue(survivor);
+    if shape().loss_max.is_some() && !shape().has_volumes {
+        give_up_after(known.max(saved_revision()));
+    } else {
+        await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
+        give_up_after(known.max(saved_revision()));
+        pods::order_to_continue(survivor);
+    }
     // Its client ends, and some platforms replace a pod whose process has ended.
     if chance(50) && reaches(secs(40), || machines::process(survivor) != process).await {
         delete(survivor, Ending::Kill);
