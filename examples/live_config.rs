@@ -34,12 +34,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let default = Throttle { per_second: 10, burst: 1 };
     let live = |node: &Node| node.typed("config/").live("throttle", default.clone()).wait();
     let configs: Vec<LiveConfig<Throttle>> = nodes.iter().map(live).collect::<Result<_, _>>()?;
-    println!("default   {:?}", configs[0].get());
+    println!("default   {:?}", configs[0].get()?);
 
     // The value is changed at any member. Every process gets it a moment later, without polling.
     let wide = Throttle { per_second: 100, burst: 20 };
     set(&nodes[1], &configs, r#"{"per_second": 100, "burst": 20}"#)?;
-    ensure(configs.iter().all(|config| *config.get() == wide), "all processes have the new value")?;
+    let is_wide = |config: &LiveConfig<Throttle>| config.get().is_ok_and(|it| *it == wide);
+    ensure(configs.iter().all(is_wide), "all processes have the new value")?;
 
     // An invalid value does no harm: the last valid one stays, and the problem is reported.
     let states = set(&nodes[2], &configs, "a lot")?;
@@ -49,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The next valid value is used again.
     let states = set(&nodes[0], &configs, r#"{"per_second": 50, "burst": 5}"#)?;
     ensure(states.iter().all(|state| state.problem.is_none()), "the problem is gone")?;
-    ensure(configs.iter().all(|config| config.get().per_second == 50), "the value is used")?;
+    ensure(configs[2].get()?.per_second == 50, "the value is used")?;
     Ok(())
 }
 

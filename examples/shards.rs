@@ -31,13 +31,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .session_ttl(Duration::from_secs(3))
             .join(name)
             .await?;
-        replicas.push(shards.clone());
-        let db = node.client();
-        tokio::spawn(async move {
-            while let Ok(Some(shard)) = shards.next().await {
-                tokio::spawn(work(db.clone(), shard));
-            }
-        });
+        tokio::spawn(shards.runner().run(work));
+        replicas.push(shards);
     }
     show_when_spread(&nodes[0], &replicas).await?;
 
@@ -51,21 +46,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Works on a shard until it is revoked. Dropping it then hands it over.
-async fn work(db: Client, shard: Shard) {
-    while !shard.is_revoked() {
-        let step = add(format!("steps/{}", shard.number()), 1);
-        // The fence refuses the write if the shard has moved without this process knowing.
-        match db.txn().fenced(&shard).then(step).commit().await {
-            Ok(_) => {}
-            // The process has ended, which here leaves its tasks behind.
-            Err(quorate::Error::Stopped(_)) => return,
-            Err(error) => println!("a step of {shard:?} has failed: {error}"),
-        }
-        tokio::select! {
-            _ = shard.revoked() => {}
-            _ = db.after(Duration::from_millis(500)) => {}
-        }
+/// Works on a shard. The runner drops this future when the shard moves, and repeats a failed one.
+async fn work(shard: &Shard) -> Result<(), quorate::Error> {
+    loop {
+        // The store refuses the write if the shard has moved without this process knowing.
+        shard.txn().then(add(format!("steps/{}", shard.number()), 1)).commit().await?;
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 

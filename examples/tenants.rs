@@ -18,12 +18,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let cached = plans.cached().wait()?;
     plans.put("blog", &10).wait()?;
     let revision = plans.put("shop", &1_000).wait()?.header.revision;
-    for (tenant, keys) in cached.at_least(revision).wait()?.iter() {
+    for plan in cached.at_least(revision).wait()?.iter() {
+        let (tenant, keys) = plan?;
         let prefix = [b"tenants/", &tenant[..], b"/"].concat();
         let limits = PrefixLimits::default().keys(*keys).writes_per_second(500);
         node.set_limits(prefix, limits).wait()?;
     }
-    let plan = cached.get("blog").ok_or("the blog has no plan")?;
+    let plan = cached.get("blog")?.ok_or("the blog has no plan")?;
     println!("the blog may store {plan} keys; the cache is at most {:.1?} behind", cached.age());
 
     for tenant in ["blog", "shop"] {

@@ -4,10 +4,11 @@
 //! cargo bench -p quorate-benches --bench services -- [PART...] [N]
 //! ```
 //!
-//! The parts are `rates`, `jobs`, `idle`, `caches`, `takers`, `pages`, `sessions`, `indexes`,
-//! `groups`, `backlog` and `expiry`. `N` is the number of jobs or keys of the last four parts;
-//! default a million.
+//! The parts are `rates`, `jobs`, `idle`, `caches`, `takers`, `pages`, `sessions`, `handover`,
+//! `heartbeats`, `batches`, `indexes`, `groups`, `backlog` and `expiry`. `N` is the number of jobs
+//! or keys of the last four parts; default a million.
 
+mod coordination;
 mod indexes;
 mod lists;
 
@@ -29,7 +30,8 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        let all = "rates jobs idle caches takers pages sessions indexes groups backlog expiry";
+        let all = "rates jobs idle caches takers pages sessions handover heartbeats batches \
+                   indexes groups backlog expiry";
         parts = all.split(' ').map(str::to_owned).collect();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
@@ -44,6 +46,9 @@ fn main() -> Outcome {
             "takers" => runtime.block_on(lists::takers(&members))?,
             "pages" => runtime.block_on(lists::pages(&members.leader()))?,
             "sessions" => runtime.block_on(lists::sessions(&members.leader()))?,
+            "handover" => runtime.block_on(coordination::handover(&callers(&members, 2)))?,
+            "heartbeats" => runtime.block_on(coordination::heartbeats(&callers(&members, 64)))?,
+            "batches" => runtime.block_on(coordination::batches(&members.leader()))?,
             "indexes" => runtime.block_on(indexes::build(&callers(&members, 16), count))?,
             "groups" => runtime.block_on(groups(&callers(&members, 64), count))?,
             "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,

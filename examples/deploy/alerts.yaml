@@ -289,23 +289,29 @@ groups:
         annotations:
           summary: "A tick was too late for the setting of its schedule, and has not run."
           description: "Do its work by hand if that is needed, and allow later ticks if this happens again."
+      - alert: QuorateShardFailing
+        expr: quorate_problem{problem="shard_failing"} == 1
+        for: 1m
+        annotations:
+          summary: "The handler of a singleton or a shard keeps failing, or its task has ended."
+          description: "Remove the cause, which the log names; if you spawn the tasks of shards yourself, use `runner`, which starts them again."
       - alert: QuorateDeliveryBehind
         expr: quorate_problem{problem="delivery_behind"} == 1
         for: 1m
         annotations:
-          summary: "A change has waited ten minutes for its delivery."
-          description: "Remove the cause of the failures that the log names, or make the handler faster."
+          summary: "A change has blocked its delivery for a minute, or the delivery is far behind."
+          description: "Remove the cause of the failures that the log names, or make the handler faster; `quorate deliveries skip ADDRESS NAME KEY REVISION` moves that change aside."
       - alert: QuorateChangesFailed
         expr: quorate_problem{problem="changes_failed"} == 1
         for: 1m
         annotations:
-          summary: "A delivery has moved changes aside that its handler kept failing at."
+          summary: "Changes were moved aside, and their delivery has gone on without them."
           description: "`quorate list ADDRESS NAME/failed/ --internal` shows them; handle them, and remove them with `quorate delete`."
       - alert: QuorateRunnerEnded
         expr: quorate_problem{problem="runner_ended"} == 1
         for: 1m
         annotations:
-          summary: "A runner has ended with an error, so this process does no such work."
+          summary: "A runner, a cache or a task has ended with an error, so this process does no such work."
           description: "Remove the cause that the log names, and restart the process."
       - alert: QuorateWorkRefused
         expr: quorate_problem{problem="work_refused"} == 1
@@ -329,5 +335,5 @@ groups:
         expr: quorate_problem{problem="bad_values"} == 1
         for: 1m
         annotations:
-          summary: "Values cannot be decoded, so reads of them fail, and indexes lack them."
+          summary: "Values cannot be decoded, so reads of them fail, indexes lack them, and caches have older ones."
           description: "Correct or delete them with `quorate put` or `quorate delete`; `quorate status ADDRESS` names one."

@@ -1,6 +1,6 @@
 # The example `shop` with Compose. Name your image below; it needs `curl` for the health check. Then run:
 #
-#   echo "SHOP_SECRET=$(openssl rand -hex 32)" > .env
+#   echo "QUORATE_SECRET=$(openssl rand -hex 32)" > .env
 #   docker compose up -d
 #
 # Each replica is a service with a named volume. The replicas of one scaled service could only have anonymous volumes,
@@ -15,11 +15,11 @@ x-replica: &replica
   mem_limit: 256m
   stop_grace_period: 60s
   environment:
-    SHOP_REPLICAS: dns=shop-peers:2380
-    SHOP_DATA: /data/shop
-    SHOP_ENGINE: rocksdb
+    QUORATE_REPLICAS_DNS: shop-peers:2380
+    QUORATE_DATA: /data/shop
+    QUORATE_ENGINE: rocksdb
     SHOP_HTTP: 0.0.0.0:8080
-    SHOP_SECRET: ${SHOP_SECRET:?the secret of the replicas}
+    QUORATE_SECRET: ${QUORATE_SECRET:?the secret of the replicas}
   networks:
     default:
       aliases: [shop-peers]

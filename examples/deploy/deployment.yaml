@@ -51,7 +51,7 @@ spec:
       # Prometheus scrapes each pod, also one that is not ready, for the rules of alerts.yaml.
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "8080"
+        prometheus.io/port: "9464"
     spec:
       # Covers the pause below, running handlers, and the hand-over.
       terminationGracePeriodSeconds: 60
@@ -78,25 +78,25 @@ spec:
             limits:
               memory: 256Mi
           env:
-            - name: SHOP_REPLICAS
-              value: dns=shop-peers:2380
-            - name: SHOP_DATA
+            - name: QUORATE_REPLICAS_DNS
+              value: shop-peers:2380
+            - name: QUORATE_DATA
               value: /data/shop
-            - name: SHOP_ENGINE
+            - name: QUORATE_ENGINE
               value: rocksdb
             - name: SHOP_HTTP
               value: 0.0.0.0:8080
             # Two voters share a machine only if there are too few machines.
-            - name: SHOP_ZONE
+            - name: QUORATE_ZONE
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            - name: SHOP_WITHOUT_VOLUMES
+            - name: QUORATE_REPLICAS_WITHOUT_VOLUMES
               value: "true"
             # The 60 s above, less the pause.
-            - name: SHOP_GRACE_SECONDS
-              value: "55"
-            - name: SHOP_ARCHIVE
+            - name: QUORATE_REPLICAS_GRACE_PERIOD
+              value: 55s
+            - name: QUORATE_ARCHIVE_URL
               value: s3://my-bucket/shop
             - name: AWS_REGION
               value: eu-west-1
@@ -108,6 +108,8 @@ spec:
               containerPort: 8080
             - name: peers
               containerPort: 2380
+            - name: metrics
+              containerPort: 9464
           readinessProbe:
             httpGet:
               path: /ready

@@ -51,7 +51,7 @@ spec:
       # Prometheus scrapes each pod, also one that is not ready, for the rules of alerts.yaml.
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "8080"
+        prometheus.io/port: "9464"
     spec:
       # Covers the pause below, running handlers, the hand-over, and open responses.
       terminationGracePeriodSeconds: 60
@@ -79,15 +79,15 @@ spec:
             limits:
               memory: 256Mi
           env:
-            - name: SHOP_REPLICAS
-              value: stateful-set=shop-peers:2380
-            - name: SHOP_DATA
+            - name: QUORATE_REPLICAS_STATEFUL_SET
+              value: shop-peers:2380
+            - name: QUORATE_DATA
               value: /data/shop
-            - name: SHOP_ENGINE
+            - name: QUORATE_ENGINE
               value: rocksdb
             - name: SHOP_HTTP
               value: 0.0.0.0:8080
-            - name: SHOP_SECRET
+            - name: QUORATE_SECRET
               valueFrom:
                 secretKeyRef:
                   name: shop
@@ -97,6 +97,8 @@ spec:
               containerPort: 8080
             - name: peers
               containerPort: 2380
+            - name: metrics
+              containerPort: 9464
           readinessProbe:
             httpGet:
               path: /ready

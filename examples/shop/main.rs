@@ -2,17 +2,15 @@
 //! the program of the guide's page "Deploying replicas".
 //!
 //! ```text
-//! export SHOP_SECRET=$(openssl rand -hex 32)
-//! export SHOP_REPLICAS=list=127.0.0.1:2380,127.0.0.2:2380,127.0.0.3:2380
-//! SHOP_ADDRESS=127.0.0.1:2380 SHOP_HTTP=127.0.0.1:8080 SHOP_DATA=/tmp/shop-1 \
-//!     cargo run --example shop
+//! QUORATE_ALONE=/tmp/shop cargo run --example shop
 //! ```
 //!
 //! Orders accumulate, so it is deployed with RocksDB. The checkpoint engine is for settings, locks
 //! and short queues; it does for a trial, and builds faster with `--no-default-features`.
 //!
-//! It serves once all three replicas run. Start the others with their own `SHOP_ADDRESS`,
-//! `SHOP_HTTP` and `SHOP_DATA`. `settings.rs` lists all variables.
+//! Beside the [variables of Quorate](quorate::ReplicaSettings), it reads `SHOP_HTTP`, by default
+//! `127.0.0.1:8080`; `SHOP_REPORT_CRON`; and `SHOP_CARRIER`, the URL of a service that gets each
+//! order as `POST /parcels`.
 //!
 //! ```text
 //! curl 127.0.0.1:8080/stock/tea -H 'Idempotency-Key: a' --json 10
@@ -27,28 +25,22 @@
 //! After the status 503, a caller repeats its request with the same key. A real service
 //! authenticates its callers.
 
-mod settings;
 #[cfg(all(test, target_os = "linux"))]
 mod simulation;
 
+use std::env;
 use std::error::Error;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
 use quorate::recipes::{Job, Jobs, Schedule, Tick};
 use quorate::typed::{Entry, Indexed, PageQuery};
-use quorate::{Client, IdempotencyKey, Range, Replica, add};
-#[cfg(test)]
-use quorate_testkit::service::signal;
+use quorate::{ByteSize, Client, IdempotencyKey, Range, Replica, ReplicaSettings, add};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
-#[cfg(not(test))]
-use tokio::signal;
 
 #[derive(Serialize, Deserialize)]
 struct Order {
@@ -82,38 +74,38 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let _exists = tracing_subscriber::fmt().with_writer(std::io::stderr).try_init();
     #[expect(deprecated, reason = "the other provider needs a long build of C")]
     let _exists = rustls::crypto::ring::default_provider().install_default();
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    let listener = TcpListener::bind(settings::http_address()).await?;
-    let replica = Replica::start(settings::config()?, settings::replicas()?)?;
+    let mut settings = ReplicaSettings::from_env()?;
+    settings.config = settings.config.keep_history(Duration::from_hours(24), ByteSize::mib(256));
+    let replica = settings.start()?;
     let db = replica.client().namespaced("shop/");
     let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
     let orders = orders.sorted_index("customer", |order| order.customer.clone());
     let orders = orders.sorted_unique("reference", |order| order.reference.clone());
     let shipping = Jobs::json(&db, "shipping");
-    let nightly = Schedule::cron(&db, "nightly", &settings::report_cron(), "Europe/Berlin")?;
+    let cron = env::var("SHOP_REPORT_CRON").unwrap_or("30 2 * * *".to_owned());
+    let nightly = Schedule::cron(&db, "nightly", &cron, "Europe/Berlin")?;
     let shop =
         Shop { replica: replica.clone(), db: db.clone(), orders, shipping, carrier: carrier()? };
     let runner = shop.shipping.runner().concurrency(WORKERS).timeout(SHIPPING_TIMEOUT);
     let shipper = shop.clone();
-    tokio::spawn(runner.run(async move |job| ship(&shipper, job).await));
-    tokio::spawn(nightly.runner().run(async move |tick| write_report(&db, tick).await));
+    replica.spawn(runner.run(async move |job| ship(&shipper, job).await));
+    replica.spawn(nightly.runner().run(async move |tick| write_report(&db, tick).await));
     let app = Router::new()
-        .route("/live", get("running\n"))
-        .route("/ready", get(ready))
-        .route("/metrics", get(metrics))
         .route("/orders/{id}", put(store_order).get(read_order))
         .route("/references/{reference}", get(find_order))
         .route("/customers/{customer}/orders", get(list_orders))
         .route("/customers/{customer}/orders/after/{id}", get(list_orders))
         .route("/stock/{item}", get(read_stock).post(supply))
+        .route("/shipping", get(count_shipping))
         .route("/report", get(read_report))
         .route("/voters/{count}", put(set_voters))
         .with_state(shop);
-    Ok(replica.serve(listener, app, async { _ = terminate.recv().await }).await?)
+    let address = env::var("SHOP_HTTP").unwrap_or("127.0.0.1:8080".to_owned());
+    Ok(replica.serve_http(address, app).await?)
 }
 
 fn carrier() -> Result<Option<(reqwest::Client, String)>, reqwest::Error> {
-    let Some(url) = settings::carrier_url() else { return Ok(None) };
+    let Ok(url) = env::var("SHOP_CARRIER") else { return Ok(None) };
     Ok(Some((reqwest::Client::builder().timeout(SHIPPING_TIMEOUT / 4).build()?, url)))
 }
 
@@ -121,6 +113,7 @@ fn carrier() -> Result<Option<(reqwest::Client, String)>, reqwest::Error> {
 async fn store_order(
     State(shop): State<Shop>,
     Path(id): Path<String>,
+    key: IdempotencyKey,
     headers: HeaderMap,
     Json(order): Json<Order>,
 ) -> Reply {
@@ -133,11 +126,10 @@ async fn store_order(
         .then(add(format!("sold/{}", order.item), quantity))
         .then_insert(&shop.orders, &id, &order)
         .then_enqueue(&shop.shipping, &id)?
-        .run_once(request_key(&headers)?)
+        .run_once(key)
         .await?;
     if headers.get("Await-Archive").is_some_and(|value| value == "true") {
-        let no_archive = |error| Failure(StatusCode::BAD_REQUEST, format!("{error}"));
-        shop.replica.on_archived(stored.header.revision).map_err(no_archive)?.await?;
+        shop.replica.on_archived(stored.header.revision).map_err(bad_request)?.await?;
     }
     Ok(Json(json!({ "stock": stored.number(0) })))
 }
@@ -165,11 +157,11 @@ async fn list_orders(State(shop): State<Shop>, Path(path): Path<Vec<String>>) ->
 async fn supply(
     State(shop): State<Shop>,
     Path(item): Path<String>,
-    headers: HeaderMap,
+    key: IdempotencyKey,
     Json(quantity): Json<u32>,
 ) -> Reply {
     let txn = shop.db.txn().then(add(format!("stock/{item}"), quantity.into()));
-    Ok(Json(json!({ "stock": txn.run_once(request_key(&headers)?).await?.number(0) })))
+    Ok(Json(json!({ "stock": txn.run_once(key).await?.number(0) })))
 }
 
 /// Returns the counters of an item at one revision.
@@ -214,56 +206,25 @@ async fn read_report(State(shop): State<Shop>) -> Reply {
     show(shop.db.typed::<Value>("reports/").get("last").await?)
 }
 
-async fn ready(State(shop): State<Shop>) -> (StatusCode, String) {
-    let readiness = shop.replica.readiness();
-    let status =
-        if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, format!("{readiness}\n"))
+async fn count_shipping(State(shop): State<Shop>) -> Reply {
+    let jobs = shop.shipping.counts().await?;
+    Ok(Json(json!({ "ready": jobs.ready, "dead": jobs.dead })))
 }
 
-/// Returns the metrics of the jobs, and those of the replica.
-async fn metrics(State(shop): State<Shop>) -> String {
-    let mut text = shop.replica.metrics().render_prometheus();
-    if shop.replica.readiness().is_ready()
-        && let Ok(jobs) = shop.shipping.counts().await
-    {
-        text += &format!("shop_shipping_ready {}\nshop_shipping_dead {}\n", jobs.ready, jobs.dead);
-    }
-    text
-}
-
-async fn set_voters(State(shop): State<Shop>, Path(count): Path<usize>) -> Result<(), Failure> {
-    let request = shop.replica.set_voters(count);
-    Ok(request.map_err(|error| Failure(StatusCode::BAD_REQUEST, error.to_string()))?.await?)
-}
-
-fn request_key(headers: &HeaderMap) -> Result<IdempotencyKey, Failure> {
-    let key = headers.get("Idempotency-Key").filter(|key| !key.is_empty());
-    let missing = || Failure(StatusCode::BAD_REQUEST, "Idempotency-Key is missing".to_owned());
-    key.map(IdempotencyKey::new).ok_or_else(missing)
+async fn set_voters(State(shop): State<Shop>, Path(count): Path<usize>) -> Reply {
+    shop.replica.set_voters(count).map_err(bad_request)?.await?;
+    Ok(Json(json!({ "voters": count })))
 }
 
 fn show(entry: Option<Entry<impl Serialize>>) -> Reply {
-    let entry = entry.ok_or_else(|| Failure(StatusCode::NOT_FOUND, "not found".to_owned()))?;
-    Ok(Json(json!(entry.value)))
+    Ok(Json(json!(entry.ok_or(StatusCode::NOT_FOUND)?.value)))
 }
 
-type Reply = Result<Json<Value>, Failure>;
-
-struct Failure(StatusCode, String);
-
-impl From<quorate::Error> for Failure {
-    fn from(error: quorate::Error) -> Self {
-        let status = StatusCode::from_u16(error.http_status());
-        Self(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error.to_string())
-    }
+fn bad_request(error: impl Error) -> (StatusCode, String) {
+    (StatusCode::BAD_REQUEST, format!("{error}\n"))
 }
 
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        (self.0, self.1 + "\n").into_response()
-    }
-}
+type Reply = axum::response::Result<Json<Value>>;
 
 /// The orders that a replica ships at once, and the time for one.
 const WORKERS: usize = 8;

@@ -17,8 +17,6 @@ mod sampling;
 fn the_shop_sells_and_ships_each_item_once() {
     let summary = Sim::new("shop")
         .replicas(3..=5, async |env| {
-            env.set_var("SHOP_REPLICAS", "dns=shop-peers:2380");
-            env.set_var("SHOP_SECRET", "s".repeat(32));
             env.set_var("SHOP_HTTP", "0.0.0.0:80");
             env.set_var("SHOP_CARRIER", "http://carrier");
             super::run().await

@@ -1,7 +1,7 @@
 # Runs the examples of the workspace in the working folder. Scripts source this file.
 
 # These need arguments, or do not end by themselves.
-EXAMPLES_NOT_RUN=(check_history cluster console shop)
+EXAMPLES_NOT_RUN=(check_history cluster console leader shop)
 EXAMPLE_SECONDS_MAX=300
 
 # run_examples FOLDER: runs each example once, from the folder of their programs. Shows the output of one that fails.

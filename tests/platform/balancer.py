@@ -21,7 +21,8 @@ class Backend:
 
 
 class Balancer:
-    def __init__(self, probe_seconds: float, probe_path: str) -> None:
+    def __init__(self, probe_seconds: float, probe_port: int, probe_path: str) -> None:
+        self.probe_port = probe_port
         self.probe_path = probe_path
         self.probe_seconds = probe_seconds
         self.backends: list[Backend] = []
@@ -65,7 +66,7 @@ class Balancer:
 
     def probe(self, backend: Backend) -> None:
         while not backend.removed.wait(self.probe_seconds):
-            response = request(backend.address, "GET", self.probe_path)
+            response = request(backend.address, "GET", self.probe_path, port=self.probe_port)
             if response.text() != backend.readiness and not backend.removed.is_set():
                 timeline.info("%s says: %s", backend.name, response.text())
             with self.changed:

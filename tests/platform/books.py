@@ -34,8 +34,8 @@ def check_books(address: str, acknowledged: set[str]) -> None:
         raise Failure(f"{address} has orders for {sold} of {SUPPLY}, and counts {counts}")
     until("there is a report", lambda: request(address, "GET", "/report").status == 200)
     until("the report has all sales", lambda: read(address, "/report")["sold"] == sold)
-    if "shop_shipping_dead 0" not in request(address, "GET", "/metrics").text():
-        raise Failure(f"{address} has dead jobs, or no metrics")
+    if read(address, "/shipping")["dead"] != 0:
+        raise Failure(f"{address} has dead jobs")
 
 
 def read(address: str, path: str) -> Any:

@@ -88,7 +88,7 @@ class Bucket:
         }
 
     def variables(self) -> dict[str, str]:
-        return self.credentials() | {"SHOP_ARCHIVE": ARCHIVE, "SHOP_ARCHIVE_KEY": self.key}
+        return self.credentials() | {"QUORATE_ARCHIVE_URL": ARCHIVE, "QUORATE_ARCHIVE_KEY": self.key}
 
     @contextlib.contextmanager
     def denying(self, action: str, user: str = "shop") -> Iterator[None]:

@@ -16,6 +16,7 @@ TIMEOUT_SECONDS = 180
 # The resolution of the measured times.
 POLL_SECONDS = 0.02
 HTTP_PORT = 8080
+METRICS_PORT = 9464
 
 timeline = logging.getLogger("platform")
 
@@ -42,12 +43,13 @@ def request(
     body: object = None,
     seconds: float = TIMEOUT_SECONDS,
     awaits_archive: bool = False,
+    port: int = HTTP_PORT,
 ) -> Response:
     """Sends a body as JSON. The path is the idempotency key, so each is written once."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": path}
     if awaits_archive:
         headers["Await-Archive"] = "true"
-    connection = http.client.HTTPConnection(address, HTTP_PORT, timeout=seconds)
+    connection = http.client.HTTPConnection(address, port, timeout=seconds)
     try:
         connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()

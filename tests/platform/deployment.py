@@ -22,7 +22,7 @@ class Deployment(Pods):
     """No ordinal is used twice. Deleted pods end during any wait, and do not count meanwhile."""
 
     def __init__(self, platform: Platform, grace_seconds: int, variables: dict[str, str]) -> None:
-        own = {"SHOP_WITHOUT_VOLUMES": "true", "SHOP_GRACE_SECONDS": str(grace_seconds)}
+        own = {"QUORATE_REPLICAS_WITHOUT_VOLUMES": "true", "QUORATE_REPLICAS_GRACE_PERIOD": f"{grace_seconds}s"}
         template = Template("dns", variables=own | variables, probe_seconds=0.1)
         folder = platform.folder / template.service
         folder.mkdir()

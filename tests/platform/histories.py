@@ -166,11 +166,13 @@ class MemberTemplate(Template):
 
     program_variable = "MEMBER"
     probe_path = "/readyz"
+    probe_port = HTTP_PORT
 
     def environment(self, pod: str, volume: Path) -> dict[str, str]:
         names = [f"shop-{it}" for it in FIRST_PODS]
         urls = {it: f"http://{self.names(it)[0]}:{PEER_PORT}" for it in names}
-        return super().environment(pod, volume) | {
+        common = super().environment(pod, volume).items()
+        return {name: it for name, it in common if not name.startswith("QUORATE_")} | {
             "ETCD_NAME": pod,
             "ETCD_DATA_DIR": str(volume),
             "ETCD_INITIAL_CLUSTER": ",".join(f"{it}={urls[it]}" for it in names),

@@ -106,9 +106,9 @@ def wrong_key(platform: Platform) -> None:
     pods = service.pods
     with service.checked("a wrong key, and a rollout of the right one"):
         service.stop_all()
-        pods.template.variables["SHOP_ARCHIVE_KEY"] = new_key()
+        pods.template.variables["QUORATE_ARCHIVE_KEY"] = new_key()
         start_in_vain(pods, bucket, "encrypted with a key that was not given")
-        pods.template.variables["SHOP_ARCHIVE_KEY"] = bucket.key
+        pods.template.variables["QUORATE_ARCHIVE_KEY"] = bucket.key
         pods.change_version()
         pods.roll(surge=1, unavailable=0)
 

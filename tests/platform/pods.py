@@ -45,7 +45,7 @@ class Pods:
         self.folder = folder
         self.logs = logs
         self.dns = dns
-        self.balancer = Balancer(template.probe_seconds, template.probe_path)
+        self.balancer = Balancer(template.probe_seconds, template.probe_port, template.probe_path)
         self.running: dict[int, Pod] = {}
         # What the readiness of no pod may contain.
         self.forbidden = {DIVERGED}
@@ -140,12 +140,16 @@ class Pods:
         return found[-1]
 
     def leads(self, ordinal: int) -> bool:
-        lines = request(self.running[ordinal].address, "GET", "/metrics").text().splitlines()
+        lines = self.metric_lines(ordinal)
         return any(it.startswith("etcd_server_is_leader") and it.endswith(" 1") for it in lines)
+
+    def metric_lines(self, ordinal: int) -> list[str]:
+        address, port = self.running[ordinal].address, self.template.probe_port
+        return request(address, "GET", "/metrics", port=port).text().splitlines()
 
     def metric(self, ordinal: int, name: str) -> int:
         pod = self.running[ordinal]
-        for line in request(pod.address, "GET", "/metrics").text().splitlines():
+        for line in self.metric_lines(ordinal):
             if line.startswith((f"{name} ", f"{name}{{")):
                 return int(line.split()[-1])
         raise Failure(f"{pod.name} has no metric {name}, and says: {pod.backend.readiness}")

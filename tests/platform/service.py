@@ -133,9 +133,9 @@ def with_archive(
     """Starts an S3 server and a service, and waits until that serves the load."""
     server = new_bucket(platform.folder / "s3", platform.logs / "seaweedfs.log")
     bucket = platform.servers.enter_context(server)
-    variables = bucket.variables() | {"SHOP_ARCHIVE_SECONDS": str(backup_seconds)}
+    variables = bucket.variables() | {"QUORATE_ARCHIVE_INTERVAL": f"{backup_seconds}s"}
     if loss_seconds is not None:
-        variables["SHOP_LOSS_SECONDS"] = str(loss_seconds)
+        variables["QUORATE_ARCHIVE_LOSS_MAX"] = f"{loss_seconds}s"
     service = Service(platform, variables)
     service.start(megabytes)
     return service, bucket

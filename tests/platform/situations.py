@@ -70,7 +70,7 @@ def rename_empty(platform: Platform) -> None:
     old, new = "shop-peers", "store-peers"
     trial, pods = platform.deploy(Template("dns", old, aliases=(new,)))
     with trial.checked("with the former name", is_orderly=True):
-        variables = {"SHOP_FORMER_NAME": pods.template.full_name(old)}
+        variables = {"QUORATE_REPLICAS_FORMER_NAME": pods.template.full_name(old)}
         pods.template = Template("dns", new, aliases=(old,), variables=variables)
         roll_onto_empty_volumes(pods, platform.choices)
     with trial.checked("without the former name", is_orderly=True):
@@ -124,7 +124,7 @@ def wrong_secret(platform: Platform) -> None:
     pods.forbidden.add(CONTINUE)
     with trial.checked("one pod with another secret", is_orderly=True):
         pods.stop(2)
-        pods.template.variables = {"SHOP_SECRET": secrets.token_hex(32)}
+        pods.template.variables = {"QUORATE_SECRET": secrets.token_hex(32)}
         pods.start(2)
         pods.watch(FAULT_SECONDS)
         pods.await_saying(2, "secret")
@@ -138,7 +138,7 @@ def change_secret(platform: Platform) -> None:
     updates = {"accepting": (SECRET, new), "using": (new, SECRET), "requiring": (new, "")}
     for name, (secret, accepted) in updates.items():
         with trial.checked(f"{name} the new secret", is_orderly=True):
-            pods.template.variables = {"SHOP_SECRET": secret, "SHOP_ACCEPTED_SECRET": accepted}
+            pods.template.variables = {"QUORATE_SECRET": secret, "QUORATE_ACCEPTED_SECRET": accepted}
             roll(pods, platform.choices)
 
 
@@ -286,7 +286,7 @@ def crowd(platform: Platform) -> None:
 
 def listing_first_pods(template: Template) -> Template:
     addresses = [f"{template.names(f'shop-{it}')[0]}:{PEER_PORT}" for it in FIRST_PODS]
-    template.variables["SHOP_REPLICAS"] = f"list={','.join(addresses)}"
+    template.listed = ",".join(addresses)
     return template
 
 

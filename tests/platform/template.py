@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
-from common import HTTP_PORT
+from common import HTTP_PORT, METRICS_PORT
 from network import BRIDGE_ADDRESS
 
 PEER_PORT = 2380
 SOURCES = {
-    "stateful-set": f"stateful-set={{}}:{PEER_PORT}",
-    "dns": f"dns={{}}:{PEER_PORT}",
-    "one-port": f"dns=http://{{}}:{HTTP_PORT}/quorate",
+    "stateful-set": ("QUORATE_REPLICAS_STATEFUL_SET", f"{{}}:{PEER_PORT}"),
+    "dns": ("QUORATE_REPLICAS_DNS", f"{{}}:{PEER_PORT}"),
+    "one-port": ("QUORATE_REPLICAS_DNS", f"http://{{}}:{HTTP_PORT}/quorate"),
 }
 # All services share it, so it does not keep them apart.
 SECRET = secrets.token_hex(32)
@@ -35,8 +35,12 @@ class Template:
     # The environment variable that names the program.
     program_variable: ClassVar[str] = "SHOP"
     probe_path: ClassVar[str] = "/ready"
+    # Only this port says what a replica waits for.
+    probe_port: ClassVar[int] = METRICS_PORT
 
     source: str = "stateful-set"
+    # A fixed list of addresses, which replaces the source.
+    listed: str | None = None
     service: str = "shop-peers"
     namespace: str = "default"
     # Further headless services that list the pods.
@@ -89,14 +93,17 @@ class Template:
         return {name: "\n".join(lines) + "\n" for name, lines in files.items()}
 
     def environment(self, pod: str, volume: Path) -> dict[str, str]:
+        name, form = SOURCES[self.source]
+        if self.listed:
+            name, form = "QUORATE_REPLICAS_LIST", self.listed
         return {
             "PATH": os.environ["PATH"],
             "NO_COLOR": "1",
             "RUST_BACKTRACE": "1",
-            "SHOP_REPLICAS": SOURCES[self.source].format(self.service),
-            "SHOP_FIRST_ORDINAL": str(self.first_ordinal),
-            "SHOP_SECRET": SECRET,
+            name: form.format(self.service),
+            "QUORATE_REPLICAS_FIRST_ORDINAL": str(self.first_ordinal),
+            "QUORATE_SECRET": SECRET,
             "SHOP_REPORT_CRON": "*/2 * * * * *",
             "SHOP_HTTP": f"0.0.0.0:{HTTP_PORT}",
-            "SHOP_DATA": str(volume),
+            "QUORATE_DATA": str(volume),
         } | self.variables
