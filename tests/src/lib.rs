@@ -10,23 +10,6 @@ pub mod tidy;
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
-/// The first program of the README. It writes to the working folder, so it runs here instead of
-/// there.
-///
-/// ```
-/// mod greeter {
-///     include!(concat!(env!("CARGO_MANIFEST_DIR"), "/guide/greeter.rs"));
-///     pub const MAIN: fn() -> Result<(), Box<dyn std::error::Error>> = main;
-/// }
-/// let folder = tempfile::tempdir()?;
-/// std::env::set_current_dir(folder.path())?;
-/// greeter::MAIN()?;
-/// assert!(folder.path().join("data/IDENTITY").exists());
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-#[cfg(doctest)]
-mod first_program {}
-
 /// The code of the guide and of the pages for operators, compiled and run.
 #[cfg(doctest)]
 mod guide {
@@ -41,6 +24,7 @@ mod guide {
         first_steps: "first_steps.md",
         tutorial_replicas: "tutorial_replicas.md",
         tutorial_orders: "tutorial_orders.md",
+        leader: "leader.md",
         deploying_replicas: "deploying_replicas.md",
         without_volumes: "without_volumes.md",
         three_machines: "three_machines.md",

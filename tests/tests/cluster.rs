@@ -17,6 +17,7 @@ mod cluster {
     mod new_addresses;
     mod opening;
     mod own_port;
+    mod rate_layer;
     mod replicas;
     mod rivals;
     mod serving;

@@ -78,11 +78,13 @@ fn code_in_pages_has_no_hidden_lines() {
 }
 
 #[test]
-fn the_first_program_of_the_readme_is_the_one_that_runs_as_a_test() {
-    let program = include_str!("../guide/greeter.rs");
+fn the_first_program_of_the_readme_is_that_of_the_guide_and_of_the_simulation() {
     let readme = include_str!("../../README.md");
-    let (_, first) = readme.split_once("```rust").expect("the page has code");
-    assert!(first.starts_with(&format!(",no_run\n{program}```")), "{first}");
+    let program = readme.split("```").nth(1).expect("the page has code");
+    assert!(include_str!("../../docs/guide/src/leader.md").contains(program), "{program}");
+    let lines = Vec::from_iter(program.lines().skip(1).filter(|line| !line.is_empty()));
+    let simulated = include_str!("../../examples/leader.rs");
+    assert!(lines.len() <= 20 && lines.iter().all(|line| simulated.contains(line)), "{program}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod etcd;
 mod etcd_client;
 mod gateways;
 mod idle;
+mod leader;
 mod memory;
 mod network;
 mod outages;

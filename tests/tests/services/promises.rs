@@ -208,9 +208,10 @@ fn a_job_is_dead_after_ten_attempts() {
 }
 
 #[test]
-fn a_change_is_moved_aside_after_twenty_calls() {
+fn a_change_is_moved_aside_after_the_stated_calls() {
     check(async |db| {
         let delivery = Delivery::new(&db, "delivery", "orders/").backoff(millis(10), millis(10));
+        let delivery = delivery.attempts_max(20);
         delivery.create().await?;
         db.put("orders/1", "").await?;
         let (sender, calls) = std::sync::mpsc::channel();

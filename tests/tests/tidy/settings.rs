@@ -46,6 +46,14 @@ fn the_page_has_every_key_of_a_file() {
             existing.insert(key);
         }
     }
+    for key in existing.extract_if(.., |key| key.starts_with("replicas.")) {
+        let setter = format!("`{}`", key.trim_start_matches("replicas."));
+        assert!(between("## Replicas", "## Cluster").contains(&setter), "it lacks {key}");
+    }
+    for key in existing.extract_if(.., |key| key.starts_with("archive.") || key == "alone") {
+        let setter = format!("`{}`", key.replace("archive.", "Archive::"));
+        assert!(between("## Variables", "## Cluster").contains(&setter), "it lacks {key}");
+    }
     let listed = rows("## Cluster", "## Gateway").into_iter().flat_map(|row| row.keys);
     assert_same(listed.collect(), existing);
 }

@@ -191,7 +191,7 @@ async fn registry(trial: &Trial) -> Tried {
 
 async fn live_config(trial: &Trial) -> Tried {
     let config = LiveConfig::from_text(&trial.db, "config", 1).await?;
-    let changed = config.changed(config.state().revision);
+    let changed = config.changed(config.state()?.revision);
     assert_eq!(*trial.across(changed, async || trial.db.put("config", "2").await).await?.value, 2);
     Ok(())
 }
@@ -201,7 +201,7 @@ async fn cache(trial: &Trial) -> Tried {
     let write = async || {
         let value = Bytes::from(trial.env.random(0..1 << 60).to_string());
         let revision = trial.db.put("busy/key", value.clone()).await?.header.revision;
-        assert_eq!(busy.at_least(revision).await?.get("key"), Some(&value));
+        assert_eq!(busy.at_least(revision).await?.get("key")?, Some(&value));
         assert!(idle.age() < secs(3), "{:?}", idle.age());
         Ok(())
     };

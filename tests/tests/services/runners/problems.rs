@@ -80,12 +80,15 @@ fn the_delay_of_a_job_is_no_part_of_its_age() {
 #[test]
 fn a_change_that_is_never_delivered_is_a_problem() {
     check_at_length(async |db| {
-        let delivery = Delivery::new(&db, "mirror", "orders/").attempts_max(u32::MAX);
+        let delivery = Delivery::new(&db, "mirror", "orders/");
         delivery.create().await?;
         db.put("orders/1", "").await?;
         beside(delivery.runner().run(async |_| Err::<(), _>("503")), async {
-            assert!(faults_after(&db, 500).await.is_empty());
-            assert!(matches!(faults_after(&db, 300).await[..], [WorkFault::Undelivered(_)]));
+            assert!(faults_after(&db, 50).await.is_empty());
+            for seconds in [80, 700] {
+                let faults = faults_after(&db, seconds).await;
+                assert!(matches!(faults[..], [WorkFault::Blocked { .. }]), "{faults:?}");
+            }
             Ok(())
         })
         .await
