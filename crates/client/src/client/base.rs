@@ -16,7 +16,7 @@ pub mod known;
 pub(crate) mod lazy_call;
 pub mod lazy_request;
 pub(crate) mod local;
-#[cfg(feature = "serde")]
+#[cfg_attr(not(feature = "serde"), expect(dead_code, unreachable_pub, reason = "no typed values"))]
 pub(crate) mod malformed;
 pub mod observer;
 pub mod pending;

@@ -49,7 +49,6 @@ pub struct Replicas {
 
 /// Where `Replica::serve_http` serves the metrics.
 #[derive(Clone, Debug)]
-#[cfg_attr(not(feature = "axum"), expect(dead_code, reason = "no server"))]
 pub(crate) enum MetricsPort {
     Default,
     At(String),

@@ -23,7 +23,6 @@ pub(crate) fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
 }
 
 /// Returns a reason whose text has no part of a value.
-#[cfg_attr(not(feature = "serde"), expect(dead_code, reason = "only typed values have any"))]
 pub(crate) fn fault(reason: impl Into<String>) -> Malformed {
     Box::new(ValueFault(reason.into()))
 }
