@@ -21,6 +21,7 @@ use crate::client::base::error::Error;
 /// What a [`RateLimitLayer`] does with a request that it cannot count, because the store has no
 /// quorum or refuses the count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum WithoutQuorum {
     /// It passes. Choose this if the limit is about fairness, so that the service stays up.
     Allow,
