@@ -28,7 +28,7 @@ pub(crate) fn with_first_argument(mut words: Vec<OsString>) -> Vec<OsString> {
         ("address", text) if !text.is_some_and(names_cluster) => addresses(),
         ("source", text) if command.get_name() == "dump" => {
             let is_source = |it| names_cluster(it) || it.contains("://") || Path::new(it).exists();
-            addresses().filter(|_| !text.is_some_and(is_source))
+            if text.is_some_and(is_source) { None } else { addresses() }
         }
         ("archive", None) => variable("QUORATE_ARCHIVE_URL"),
         _ => None,

@@ -48,7 +48,10 @@ impl Shift {
             if let Some(next_start) = next_start {
                 unless(self.ending(), assignment.client.runtime().timer(next_start)).await?.ok()?;
             }
-            let guard = self.stop.admit().filter(|_| !self.shard.is_revoked())?;
+            let guard = self.stop.admit()?;
+            if self.shard.is_revoked() {
+                return None;
+            }
             self.running = Some((entry.begin_attempt(&assignment.client), guard));
             let (name, shard, token) = (&entry.name, self.shard.number(), self.shard.token());
             if assignment.count == 1 {
